@@ -125,6 +125,14 @@ class Cause:
     reason: str = "FieldValueInvalid"
 
 
+class BadField(BadRequest):
+    """One field of a request is wrong. ``advice`` says so beside a form's input, without the command line's terms."""
+
+    def __init__(self, message: str, field: str = "", advice: str = "") -> None:
+        super().__init__(message)
+        self.causes = (Cause(field, advice or message),) if field else ()
+
+
 class TooManyRequests(Orchestr8Error):
     """A bounded queue is full or a budget is exhausted. Nothing was done.
 

@@ -27,7 +27,7 @@ from orchestr8.backup.restic.address import (
 from orchestr8.backup.restic.messages import BackupRecord, Repository
 from orchestr8.backup.restic.output import ResticFailed
 from orchestr8.backup.restic.runner import Restic, open_restic
-from orchestr8.errors import BadRequest, Conflict
+from orchestr8.errors import BadField, Cause, Conflict
 
 STATE_FILE = "cluster.o8b"
 _OWNER = "owner"
@@ -43,7 +43,8 @@ def require_credentials(address: str, credentials: dict[str, str], fix: str) -> 
     """Raise BadRequest if the address is not valid or a key that it needs is missing."""
     required = REQUIRED_KEYS[parse_address(address).scheme]
     if missing := [name for name in required if not credentials.get(name, "").strip()]:
-        raise BadRequest(f"the backup target needs {' and '.join(missing)}: {fix}")
+        message = f"the backup target needs {' and '.join(missing)}: {fix}"
+        raise BadField(message, f"credentials.{missing[0]}", "This kind of target needs a value here.")
 
 
 @asynccontextmanager
@@ -55,10 +56,11 @@ async def open_own_repository(
     if target.scheme == "file" and not await trio.to_thread.run_sync(
         os.access, target.path, os.W_OK, abandon_on_cancel=True
     ):
-        raise BadRequest(
+        raise BadField(
             f"master {keeper.me} cannot write to {target.path}: mount it there and give it to the user orchestr8. "
             f"Under systemd, also add ReadWritePaths={target.path} to [Service] with `systemctl edit orchestr8-master` "
-            "and restart the master"
+            "and restart the master",
+            "path",
         )
     async with open_restic(repository, keeper.directory.path / ".restic") as restic:
         try:
@@ -70,7 +72,8 @@ async def open_own_repository(
         if all(each.volume_uid in keeper.clusters for each in backups):
             yield restic, backups
             return
-    raise Conflict("the target holds the backups of another cluster: choose another directory or prefix")
+    message = "the target holds the backups of another cluster: choose another directory or prefix"
+    raise Conflict(message, (Cause("path", message),))
 
 
 async def read_owner_records(restic: Restic) -> list[OwnerRecord]:

@@ -11,7 +11,7 @@ from urllib.parse import SplitResult, parse_qsl, quote, unquote, urlsplit
 
 import msgspec
 
-from orchestr8.errors import BadRequest
+from orchestr8.errors import BadField, BadRequest
 
 CLUSTER_REPOSITORY = "cluster"
 # Keys of the target's Secret. The first three are restic's own variables, and the SSH keys are those of git sources.
@@ -97,9 +97,10 @@ def parse_address(address: str) -> TargetAddress:
     except ValueError as error:
         raise _invalid(f"it is not a URL. Write {_FORMS}") from error
     if url.password is not None or "@" in options.get("endpoint", ""):
-        raise BadRequest("the backup target contains a password: put credentials in a Secret and pass --secret")
+        message = "the backup target contains a password: put credentials in a Secret and pass --secret"
+        raise BadField(message, "endpoint", "Leave out the user and the password, and enter the keys below.")
     if not (address + path).isprintable() or ".." in path.split("/") or url.fragment:
-        raise _invalid('it may not contain control characters, ".." or "#"')
+        raise _invalid('it may not contain control characters, ".." or "#"', "path", 'Leave out ".." and "#".')
     if url.scheme == "s3":
         return _parse_s3(url, path, options)
     if url.scheme == "sftp":
@@ -112,7 +113,8 @@ def parse_address(address: str) -> TargetAddress:
 def _parse_s3(url: SplitResult, path: str, options: dict[str, str]) -> TargetAddress:
     endpoint, lookup = options.get("endpoint", "").rstrip("/"), options.get("bucket-lookup", "")
     if not _WORD.fullmatch(url.netloc):
-        raise _invalid("it names no bucket. Write s3://bucket/prefix?endpoint=https://host or s3:host/bucket/prefix")
+        reason = "it names no bucket. Write s3://bucket/prefix?endpoint=https://host or s3:host/bucket/prefix"
+        raise _invalid(reason, "host", "Enter only the name of the bucket.")
     if not options.keys() <= {"endpoint", "region", "bucket-lookup"}:
         raise _invalid("the only options of an S3 target are endpoint, region and bucket-lookup")
     if not endpoint:
@@ -120,13 +122,16 @@ def _parse_s3(url: SplitResult, path: str, options: dict[str, str]) -> TargetAdd
             "it has no endpoint. Write 's3://bucket/prefix?endpoint=https://host', in quotes, or s3:host/bucket/prefix"
         )
     if not _ENDPOINT.fullmatch(endpoint):
-        raise _invalid("write the endpoint as https://host or https://host:port, and the bucket after s3://")
+        reason = "write the endpoint as https://host or https://host:port, and the bucket after s3://"
+        raise _invalid(reason, "endpoint", "Write https://host or https://host:port, without the bucket.")
     if lookup and lookup not in _BUCKET_LOOKUPS:
         raise _invalid(f"bucket-lookup must be one of {', '.join(_BUCKET_LOOKUPS)}")
     if lookup == "dns" and re.fullmatch(r"https?://([0-9.]+|\[.*\])(:[0-9]+)?", endpoint):
         raise _invalid(
             "bucket-lookup=dns puts the bucket in the host name, but the endpoint is an IP address. Use the server's "
-            f"name, or write 's3://{url.netloc}{quote(path)}?endpoint={endpoint}'"
+            f"name, or write 's3://{url.netloc}{quote(path)}?endpoint={endpoint}'",
+            "bucketLookup",
+            "The bucket cannot be in the host name, because the endpoint is an IP address.",
         )
     region = options.get("region", "")
     return TargetAddress(
@@ -140,15 +145,17 @@ def _parse_sftp(url: SplitResult, port: int | None, path: str, options: dict[str
         if not is_valid:
             raise _invalid(
                 f"its {part} is missing or malformed. Write sftp://user@host/directory, or "
-                "sftp://user@host/~/directory for a directory in the user's home directory"
+                "sftp://user@host/~/directory for a directory in the user's home directory",
+                "path" if part == "directory" else part,
+                f"This is not a valid {part}.",
             )
     if options and url.query != _IN_HOME:
         raise _invalid(f"the only option of an SFTP target is {_IN_HOME}")
     return TargetAddress(scheme="sftp", host=host, user=user, port=port, path=path, is_in_home=bool(options))
 
 
-def _invalid(reason: str) -> BadRequest:
-    return BadRequest(f"the backup target is not valid: {reason}")
+def _invalid(reason: str, field: str = "", advice: str = "") -> BadRequest:
+    return BadField(f"the backup target is not valid: {reason}", field, advice)
 
 
 def home_directory_hint(address: str) -> str:

@@ -42,7 +42,7 @@ def enable_lock(bucket: Bucket, days: int, *, has_consent: bool) -> None:
         if is_too_short and not has_consent and bucket.is_shared():
             raise CannotLock(
                 "the bucket may hold other data, whose new objects would be locked too. Use a bucket of its own, or "
-                "pass --lock to accept that"
+                "choose a period for the lock to accept that"
             )
         if is_too_short:
             set_default_days(bucket, days)

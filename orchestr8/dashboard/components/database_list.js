@@ -16,15 +16,16 @@ import {
   status,
   table,
 } from "../lib/ui.js";
+import { setUpBackupsButton } from "./backup_target/form.js";
 import { textInput } from "./inputs.js";
-import { textColumn } from "./object_parts.js";
+import { redrawPage, textColumn } from "./object_parts.js";
 import { restoreDatabaseButton } from "./past/buttons.js";
-import { followOperation } from "./volume_actions.js";
+import { followOperation, nameConfirmation } from "./volume_actions.js";
 
 const LABEL = "orchestr8.io/database";
 const KINDS = ["Deployment", "Service", "PersistentVolumeClaim", "Secret", "NetworkPolicy"];
 const UNREACHABLE = "Databases cannot be backed up or restored, because the backup target cannot be reached.";
-const NO_TARGET = "Databases are not backed up, because the cluster has no backup target. To set one:";
+const NO_TARGET = "Databases are not backed up, because the cluster has no backup target.";
 
 const address = (...parts) => ["/orchestr8/v1/databases", ...parts.map(encodeURIComponent)].join("/");
 const engineOf = ({ metadata }) => metadata.labels?.[`${LABEL}-engine`];
@@ -53,7 +54,7 @@ export async function databaseList(page, namespace, empty) {
     each.metadata.labels?.[LABEL] === each.metadata.name && Object.hasOwn(engines, engineOf(each)) && claimOf(each);
   const warning = hasBackupTarget
     ? isTargetUnreachable && notice("bad", UNREACHABLE)
-    : [notice("warn", NO_TARGET), command("orchestr8 backup target set URL")];
+    : [notice("warn", NO_TARGET), setUpBackupsButton(redrawPage)];
   return { list, isDatabase, warning, engines };
 }
 
@@ -82,8 +83,7 @@ function buttons(database, engines) {
     action("Delete", {
       need: need("delete"),
       danger: true,
-      confirm: `Applications that use ${name} will fail. Its claim is deleted, which moves the data to the trash.`,
-      run: () => remove(namespace, name),
+      run: () => askAndRemove(namespace, name),
       done: `Database ${name} was deleted.`,
     }),
   ];
@@ -106,6 +106,27 @@ async function upgrade(namespace, name, newest) {
     announce(`${name} runs PostgreSQL ${request.version}.`);
   };
   await dialog({ title: `Upgrade ${name}`, body, submit: "Upgrade", run });
+}
+
+async function askAndRemove(namespace, name) {
+  const readUsers = async () =>
+    (await api.latest(address(namespace, name, "users"))).users.map((each) => `${each.name} (${each.kind})`);
+  const users = await readUsers();
+  const typed = users.length ? nameConfirmation(name) : null;
+  const body = [
+    users.length
+      ? notice("bad", `${name} is in use. These will fail without it:\n${users.join("\n")}`)
+      : h("p", `No application has the URL of ${name}.`),
+    h("p", "Its data goes to the trash, and its backups stay."),
+    typed?.field,
+  ];
+  const run = async () => {
+    typed?.check();
+    const added = (await readUsers()).filter((each) => !users.includes(each));
+    if (added.length) throw new Error(`Nothing was deleted, because ${added.join(", ")} has begun to use ${name}.`);
+    await remove(namespace, name);
+  };
+  return dialog({ title: `Delete ${name}`, body, submit: "Delete", danger: true, run });
 }
 
 /** Lists everything first, so that a missing permission to list leaves the database whole. */

@@ -121,7 +121,7 @@ export function subjectOf([given, resource, name]) {
   return { resource, namespace, name, words: quote(`${resource}/${name}`) + (namespace && ` -n ${quote(namespace)}`) };
 }
 
-function historyPath(route, { resource, namespace, name }, query) {
+export function historyPath(route, { resource, namespace, name }, query) {
   const given = Object.entries({ resource, namespace, name, ...query }).filter(([, value]) => value);
   return `/orchestr8/v1/history/${route}?${new URLSearchParams(given)}`;
 }
@@ -190,7 +190,7 @@ async function showDiff(entry) {
 }
 
 /** Previews the writes that undo this entry and all later changes, and applies exactly those on confirmation. */
-async function revert(entry, refresh) {
+export async function revert(entry, refresh) {
   const choice = { before: entry.revision };
   const planned = api.get(historyPath("revert", entry, choice)).catch((error) => {
     throw Object.assign(error, { message: inDashboardWords(error.message) });

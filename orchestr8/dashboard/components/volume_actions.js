@@ -1,6 +1,22 @@
 // Backs up and restores a claim, with the same requests as `orchestr8 volume`.
 
-import { action, announce, api, bytes, command, dialog, failure, field, fill, h, notice, quote } from "../lib/ui.js";
+import {
+  ApiError,
+  action,
+  announce,
+  api,
+  bytes,
+  command,
+  dialog,
+  failure,
+  field,
+  fieldError,
+  fill,
+  h,
+  notice,
+  quote,
+} from "../lib/ui.js";
+import { textInput } from "./inputs.js";
 import { muted } from "./object_parts.js";
 
 export const VOLUMES = "/orchestr8/v1/volumes";
@@ -25,9 +41,10 @@ export async function followOperation(address, { body, signal, report }) {
   const post = body && { method: "POST", headers: { "content-type": "application/json" }, body: JSON.stringify(body) };
   for await (const line of api.lines(address, { ...post, signal })) {
     const message = JSON.parse(line);
-    if (message.error) throw new Error(message.error.message);
+    if (message.error) throw new ApiError(message.error.code, message.error.message, message.error);
     if ("result" in message) return message.result;
-    report?.(message.step ?? `${bytes(message.bytes)}${message.total ? ` of ${bytes(message.total)}` : ""}`);
+    if (Object.keys(message).length)
+      report?.(message.step ?? `${bytes(message.bytes)}${message.total ? ` of ${bytes(message.total)}` : ""}`);
   }
   throw new Error("The master closed the connection before it finished. See Operations on the Storage page.");
 }
@@ -56,25 +73,17 @@ export function backupButtons(volume, refresh) {
         .filter(Boolean)
         .join(", "),
     }));
-  return [backUp, restoreButton(volume, listBackups, refresh)];
+  const restore = () => askAndRestore(volume, listBackups).finally(refresh);
+  return [backUp, action("Restore", { need: ADMINISTRATOR, run: restore })];
 }
 
-/** Returns a button that restores `target`, a {namespace, claim}. `listSources` resolves to [{id, at, note}]. */
-export function restoreButton(target, listSources, refresh) {
-  const run = async () => {
-    const isRestored = await askAndRestore(target, listSources);
-    refresh();
-    return isRestored;
-  };
-  return action("Restore", { need: ADMINISTRATOR, run, done: `Claim ${target.claim} was restored.` });
-}
-
-async function askAndRestore(target, listSources) {
+/** Offers to restore `target`, a {namespace, claim}. `listSources` resolves to [{id, at, note}]. */
+export async function askAndRestore(target, listSources) {
   const { namespace, claim } = target;
   const closed = new AbortController();
   const { signal } = closed;
   const choice = h("select", { onchange: review });
-  const typed = h("input", { autocomplete: "off", autocapitalize: "none", spellcheck: false });
+  const typed = nameConfirmation(claim);
   const preview = h("div", { class: "stack", "aria-live": "polite" }, muted("Loading…"));
   const progress = h("div");
   let plan;
@@ -94,7 +103,7 @@ async function askAndRestore(target, listSources) {
 
   async function run() {
     if (!plan) throw new Error("Choose a backup, and wait until it has been checked.");
-    if (typed.value.trim() !== claim) throw new Error(`Nothing was changed. Type "${claim}" to confirm.`);
+    typed.check();
     const report = (text) =>
       fill(progress, notice("busy", `Restoring: ${text}. It continues if you close this dialog.`));
     choice.disabled = true;
@@ -118,7 +127,7 @@ async function askAndRestore(target, listSources) {
   }
 
   listSources(signal).then(offer, (error) => fill(preview, failure(error)));
-  const body = [field("Restore from", choice), preview, field(`Type "${claim}" to confirm`, typed), progress];
+  const body = [field("Restore from", choice), preview, typed.field, progress];
   const isRestored = await dialog({
     title: `Restore ${namespace}/${claim}`,
     body,
@@ -127,7 +136,16 @@ async function askAndRestore(target, listSources) {
     run,
   });
   closed.abort();
-  return isRestored;
+  if (isRestored) announce(`Claim ${claim} was restored.`);
+}
+
+/** Returns a `field` in which the user types `name` before data is lost. `check` throws unless they have. */
+export function nameConfirmation(name) {
+  const input = textInput({ name: "confirmation" });
+  const check = () => {
+    if (input.value.trim() !== name) throw fieldError(input.name, `Nothing was changed. Type "${name}" to confirm.`);
+  };
+  return { field: field(`Type "${name}" to confirm`, input), check };
 }
 
 function consequences(claim, { node, previousNode, pods, keepsData, keepsFilesIn }) {

@@ -1,12 +1,14 @@
-// Shows each claim's backups and the nodes' trash.
+// Shows each claim's backups.
 
-import { age, api, bytes, command, duration, fill, h, may, notice, quote, section, status, table } from "../lib/ui.js";
+import { age, api, bytes, duration, fill, h, may, notice, now, section, status, table } from "../lib/ui.js";
+import { targetSummary } from "./backup_target/summary.js";
 import { muted, textColumn } from "./object_parts.js";
-import { ADMINISTRATOR, backupButtons, restoreButton, VOLUMES } from "./volume_actions.js";
+import { trashList } from "./trash.js";
+import { ADMINISTRATOR, backupButtons, VOLUMES } from "./volume_actions.js";
 import { protectionButton } from "./volume_protection.js";
 
-const TRASH = "/orchestr8/v1/trash";
 const REFRESH_SECONDS = 30; // each request contacts every node
+const NO_TARGET = "These volumes are not backed up until an administrator sets a backup target.";
 /** @type {Record<string, [tone: string, word: string]>} */
 const STATES = {
   Ok: ["ok", "Up to date"],
@@ -33,10 +35,16 @@ function fileList({ count, examples }) {
 
 const changedFiles = (changed) => changed?.count > 0 && `${fileList(changed)} changed during the live copy`;
 
+function firstBackup(dueAt) {
+  const seconds = (Date.parse(dueAt) - now()) / 1000;
+  return seconds > 0 ? `It starts in about ${duration(seconds)}. "Back up" starts it now.` : "It is due now.";
+}
+
 /** @param {ApiObject} volume */
 export const backupState = ({ backup }) => [
   status(...STATES[backup.state]),
   detail(backup.error),
+  detail(backup.firstDueAt && firstBackup(backup.firstDueAt)),
   detail(changedFiles(backup.last?.changed)),
 ];
 
@@ -58,7 +66,8 @@ export function pollVolumes(page, draw) {
  */
 export async function backupSections(page, onVolumes) {
   const inScope = ({ namespace }) => !page.namespace || namespace === page.namespace;
-  const trash = (await may(ADMINISTRATOR)) ? trashList(page, inScope) : null;
+  const isAdministrator = await may(ADMINISTRATOR);
+  const trash = isAdministrator ? trashList(page, inScope) : null;
   const refresh = () => Promise.all([refreshVolumes(), trash?.refresh()]);
   const [backups, advice] = [backupTable(refresh), h("div", { class: "stack" })];
   const box = h("div", { class: "stack" }, muted("Loading…"));
@@ -67,17 +76,14 @@ export async function backupSections(page, onVolumes) {
     if (error) return fill(box, notice("warn", `The backups cannot be listed: ${error.message}`));
     const rows = volumes.filter((each) => isManaged(each) && inScope(each));
     backups.show(rows);
-    fill(advice, rows.some((each) => each.backup.state === "NoTarget") && noTarget());
+    const isUnprotected = !isAdministrator && rows.some((each) => each.backup.state === "NoTarget");
+    fill(advice, isUnprotected && notice("warn", NO_TARGET));
     if (!box.contains(backups)) fill(box, advice, backups);
   };
   const refreshVolumes = pollVolumes(page, show);
-  return [section("Backups", box), trash && section("Trash", trash)];
+  const target = isAdministrator && section("Backup target", targetSummary(page, refresh));
+  return [target, section("Backups", box), trash && section("Trash", trash)];
 }
-
-const noTarget = () => [
-  notice("warn", "These volumes are not backed up, because the cluster has no backup target. To set one:"),
-  command("orchestr8 backup target set 's3://BUCKET/PREFIX?endpoint=URL' --secret SECRET"),
-];
 
 export function lastBackup({ backup: { last } }) {
   if (!last) return muted("none");
@@ -111,38 +117,3 @@ const backupTable = (refresh) =>
       },
     ],
   });
-
-function trashList(page, inScope) {
-  const notices = h("div", { class: "stack" }, muted("Loading…"));
-  const list = table({
-    label: "Trash",
-    key: ({ node, entry }) => `${node}/${entry.id}`,
-    empty: "No deleted or replaced data was found.",
-    columns: [
-      textColumn("Claim", ({ entry: { origin } }) => (origin.claim ? claimName(origin) : origin.volume)),
-      textColumn("Node", (item) => (item.export ? `NFS server ${item.export.server}` : item.node)),
-      { title: "Reason", cell: ({ entry }) => [`${entry.origin.reason} `, age(entry.trashedAt), " ago"] },
-      textColumn("Size", (item) => bytes(item.sizeBytes)),
-      textColumn("Kept for", (item) => (item.isPinned ? "its snapshots" : duration(item.remainingSeconds))),
-      { title: "Restore", cell: ({ entry }) => entry.origin.claim && undoControl(entry, refresh) },
-    ],
-  });
-  async function refresh() {
-    try {
-      const { items, problems } = await api.get(TRASH, { signal: page.signal });
-      list.show(items.filter(({ entry }) => inScope(entry.origin)));
-      const unlisted = ([place, reason]) =>
-        notice("warn", `The trash of ${place.includes("/") ? place : `node ${place}`} is not listed: ${reason}`);
-      fill(notices, Object.entries(problems).map(unlisted), list);
-    } catch (error) {
-      fill(notices, notice("warn", `The trash cannot be listed: ${error.message}`));
-    }
-  }
-  page.every(REFRESH_SECONDS, refresh); // not awaited, because an unresponsive node delays the response
-  return Object.assign(notices, { refresh });
-}
-
-const undoControl = ({ id, origin, trashedAt }, refresh) =>
-  origin.reason === "deleted"
-    ? command(`orchestr8 revert pvc/${quote(origin.claim)} -n ${quote(origin.namespace)}`)
-    : restoreButton(origin, async () => [{ id, at: trashedAt, note: "in the trash" }], refresh);

@@ -1,6 +1,7 @@
 // Shows a workload's volumes, with the size, copies and backups of each claim.
 
-import { bytes, h, href, may, objectLink, path, status, table } from "../lib/ui.js";
+import { bytes, h, may, objectLink, path, status, table } from "../lib/ui.js";
+import { setUpBackupsButton } from "./backup_target/form.js";
 import { lines, muted } from "./object_parts.js";
 import { backupButtons, VOLUMES } from "./volume_actions.js";
 import { backupState, isManaged, lastBackup, pollVolumes } from "./volume_backups.js";
@@ -37,7 +38,7 @@ export async function volumesView(page, namespace, isShown = () => true) {
     h(
       "div",
       { class: "row buttons" },
-      backupButtons(volume, refresh) ?? setUpLink(),
+      backupButtons(volume, refresh) ?? setUpBackupsButton(refresh),
       protectionButton(volume, refresh),
     );
   const list = table({
@@ -99,8 +100,6 @@ export async function volumesView(page, namespace, isShown = () => true) {
 }
 
 const keyOf = ({ claimName, name }) => (claimName ? `claim ${claimName}` : name);
-
-const setUpLink = () => h("a", { class: "button", href: href("storage") }, "Set up backups");
 
 /** Returns the volumes of the pod template, and the claims that a StatefulSet has created for its replicas. */
 function volumesOf(workload, claims) {

@@ -19,7 +19,14 @@ export default async function (page) {
   page.command(`orchestr8 get apps ${scopeOption(page.namespace)}`);
   const need = { verb: "create", kind: "Deployment", namespace: page.namespace || "default" };
   page.actions(action("Deploy", { need, run: () => go(href("deploy")), primary: true }));
-  return Promise.all([worstProblems(page), applicationList(page)]);
+  return Promise.all([worstProblems(page), checklist(page), applicationList(page)]);
+}
+
+/** The page does not wait for the list, which most visits do not show. */
+function checklist(page) {
+  const box = h("div");
+  import("../components/checklist.js").then(({ showChecklist }) => showChecklist(page, box));
+  return box;
 }
 
 async function worstProblems(page) {

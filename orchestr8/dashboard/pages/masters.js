@@ -1,5 +1,6 @@
 // The Masters page: the masters, their store, backups, certificates and versions.
 
+import { targetSummary } from "../components/backup_target/summary.js";
 import { problemsOf } from "../components/object_parts.js";
 import { backUpButton } from "../components/problem_list.js";
 import {
@@ -95,6 +96,7 @@ export default async function (page) {
     masters,
     h("div", { class: "grid" }, section("Store", store), section("Versions", versions)),
     section("Backups", summary, files),
+    mayListBackups && section("Backup target", targetSummary(page)),
     section("Certificates", certificates),
   ];
 }

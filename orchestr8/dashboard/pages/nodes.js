@@ -1,6 +1,7 @@
 // The Nodes page: all nodes with their usage and pods, or nodes/NAME with its graphs, conditions and actions.
 
 import { confirmDrain, Drain, maintenanceView, podsOn, setSchedulable } from "../components/node_drain.js";
+import { nodeRestore } from "../components/node_restore.js";
 import { editButton, podTable, problemsOf } from "../components/object_parts.js";
 import { podGrid } from "../components/pod_grid.js";
 import { quantity } from "../components/quantity.js";
@@ -228,7 +229,8 @@ async function oneNode(page, name) {
         : Promise.reject(error),
   );
   const podSection = section(namespace ? `Pods in ${namespace}` : "Pods", podList);
-  if (!node) return [head, pods.length > 0 && podSection];
+  const restore = await nodeRestore(page, name);
+  if (!node) return [head, restore, pods.length > 0 && podSection];
   const running = await Drain.find(name, page.signal);
   drain ??= running;
   fill(draining, drain?.element);
@@ -239,6 +241,7 @@ async function oneNode(page, name) {
   const capacities = Object.fromEntries(Object.keys(RESOURCES).map((each) => [each, capacityOf(node, each)]));
   return [
     head,
+    restore,
     await problemsOf(page, (subject) => subject.kind === "node" && subject.name === name),
     draining,
     section("Usage", nodeUsage({ name, capacities, signal: page.signal })),

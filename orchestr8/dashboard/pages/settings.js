@@ -1,5 +1,6 @@
 // The Settings page: shows and edits ClusterSettings. The fields and their help come from the API's schema.
 
+import { acmeCard } from "../components/acme.js";
 import { select, textArea, textInput } from "../components/inputs.js";
 import { editButton, muted } from "../components/object_parts.js";
 import { action, api, dialog, empty, facts, field, fill, h, missingPermission, notice, path } from "../lib/ui.js";
@@ -22,7 +23,7 @@ export default async function (page) {
     fill(
       cards,
       settings
-        ? areas.map((area) => areaCard(area, settings.spec, editYaml))
+        ? [acmeCard(settings.spec), areas.map((area) => areaCard(area, settings.spec, editYaml))]
         : empty("The masters have not created the settings yet."),
     ),
   );

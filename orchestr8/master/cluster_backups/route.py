@@ -9,8 +9,9 @@
     PUT  backups/uploads/ID?offset=N             bytes               upload part of a file, in order
     POST backups/uploads/ID/verify, .../restore, .../volumes         as above
     GET  backups/target                                              show the backup target
-    POST backups/target/set                      {address, secret}   test and store it; also {takeOver, lockDays}
+    POST backups/target/set                      {address, secret}   test and store it; see TargetParams
     POST backups/target/remove                                       stop using the backup target
+    POST backups/recovery-key/confirm            {recoveryKey}       record that the caller has a copy of the key
 
 Slow operations respond with one JSON object per line: {"step": ...} while they run, then {"result": ...} or {"error":
 Status}. If the client disconnects before a restore has replaced the state, the restore is cancelled and nothing
@@ -39,6 +40,7 @@ from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.apiserver.statuses import status_of
 from orchestr8.master.cluster_backups import target
+from orchestr8.master.cluster_backups.saved_key import confirm_key
 from orchestr8.master.cluster_backups.target_copies import TargetCopier
 from orchestr8.master.cluster_backups.target_lock import LockKeeper
 from orchestr8.master.cluster_backups.target_owner import TargetOwner
@@ -91,6 +93,9 @@ class BackupHandler:
             case "POST", []:
                 reason = request.json(_BackupParams).reason
                 return _progress_response(lambda _report: self.keeper.create(reason))
+            case "POST", ["recovery-key", "confirm"]:
+                await confirm_key(self.keeper.store, request.json(_BackupParams).recovery_key, self._names)
+                return json_response({})
             case "GET", [name]:
                 return _file_response(await trio.to_thread.run_sync(self.keeper.directory.find, name))
             case "PUT", ["uploads", upload]:

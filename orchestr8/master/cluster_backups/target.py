@@ -18,7 +18,8 @@ from orchestr8.backup.cluster_repository import (
 from orchestr8.backup.manager import BackupManager
 from orchestr8.backup.ownership import FOREIGN, OWNED
 from orchestr8.backup.restic.address import REQUIRED_KEYS, normalize_address, parse_address
-from orchestr8.errors import BadRequest, Conflict, Unavailable
+from orchestr8.errors import BadRequest, Cause, Conflict, Unavailable
+from orchestr8.master.cluster_backups.saved_key import is_key_saved
 from orchestr8.master.cluster_backups.target_lock import (
     NOT_S3,
     TURNED_OFF,
@@ -33,6 +34,7 @@ from orchestr8.master.volume_rules.backup_target import (
     BackupTarget,
     explain_ownership,
     read_lock,
+    read_outage,
     read_ownership,
     read_target,
     set_again_command,
@@ -47,10 +49,14 @@ _CHECK_SECONDS = 180.0
 
 
 class TargetParams(msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_unknown_fields=True):
-    """``secret`` is looked up in ``namespace`` first, and then in kube-system. A ``lock_days`` of 0 is off."""
+    """``secret`` is looked up in ``namespace`` first, and then in kube-system. A ``lock_days`` of 0 is off.
+
+    ``credentials`` replace keys of that Secret, or remove them if empty. They are stored once the target accepts them.
+    """
 
     address: str
     secret: str = ""
+    credentials: dict[str, str] = {}
     namespace: str = TARGET_KEY.namespace
     take_over: bool = False
     lock_days: int | None = None
@@ -64,6 +70,9 @@ def describe_target(keeper: BackupManager) -> dict[str, Any]:
     cause, remedy = ("", "") if ownership == OWNED else explain_ownership(target, ownership)
     return {
         "target": target,
+        "location": parse_address(target.address) if target else None,
+        "outage": read_outage(keeper.store.view()),
+        "isRecoveryKeySaved": is_key_saved(keeper.store.view()),
         "master": keeper.me,
         "copies": next(copies, None),
         "ownership": {"state": ownership, "cause": cause, "remedy": remedy},
@@ -82,6 +91,7 @@ async def set_target(
     before = read_lock(keeper.store.view()) if present and present.address == params.address else None
     secret = _find_secret(keeper.store.view(), params)
     credentials = {name: value.decode(errors="replace") for name, value in secret.data.items()} if secret else {}
+    credentials = {name: value for name, value in (credentials | params.credentials).items() if value}
     require_credentials(params.address, credentials, f'add them to the Secret "{params.secret}"')
     repository = cluster_repository(params.address, credentials, await keeper.key_sync.key())
     with trio.move_on_after(_CHECK_SECONDS) as deadline:
@@ -96,11 +106,12 @@ async def set_target(
     if ownership == FOREIGN:
         raise Conflict(
             "another copy of this cluster owns the target: choose another directory or prefix, or add --take-over to "
-            "stop that cluster's backups"
+            "stop that cluster's backups",
+            (Cause("takeOver", "Another copy of this cluster owns the target. Take it over, or choose another."),),
         )
     is_copied = secret is not None and secret.metadata.namespace != TARGET_KEY.namespace
     view, now = keeper.store.view(), clock.now()
-    keys = credentials if is_copied else params.secret
+    keys = credentials if is_copied or params.credentials else params.secret
     writes = target_writes(view, params.address, keys, names, now, ownership, lock)
     await keeper.store.propose(Txn(names.uid(), (), writes))
     return {
@@ -134,7 +145,7 @@ async def remove_target(keeper: BackupManager, names: NameGenerator) -> dict[str
 
 def _find_secret(view: View, params: TargetParams) -> Secret | None:
     scheme = parse_address(params.address).scheme
-    if not params.secret and not REQUIRED_KEYS[scheme]:
+    if not params.secret and (params.credentials or not REQUIRED_KEYS[scheme]):
         return None
     namespaces = dict.fromkeys((params.namespace, TARGET_KEY.namespace))
     for namespace in namespaces:

@@ -16,7 +16,7 @@ from orchestr8.backup.ownership import OWNED
 from orchestr8.backup.protocols import TargetFailed
 from orchestr8.backup.restic.address import CLUSTER_REPOSITORY, parse_address
 from orchestr8.backup.restic.messages import Repository
-from orchestr8.errors import BadRequest, Conflict, Orchestr8Error
+from orchestr8.errors import BadField, BadRequest, Conflict, Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.master.cluster_backups.target_owner import TargetOwner
 from orchestr8.master.volume_rules.backup_lock import DAYS_MAX, DEFAULT_DAYS, BackupLock
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 NOT_S3 = "SFTP and file targets cannot be locked. Use an S3 bucket with object lock"
-TURNED_OFF = "the lock was turned off with --lock off"
+TURNED_OFF = "the lock was turned off"
 _POLL_SECONDS = 2.0
 _CHECK_SECONDS = 60.0
 _RENEWAL_SECONDS = 12 * 3_600.0
@@ -49,7 +49,7 @@ _ERROR_CHARS = 500
 
 def check_lock_days(address: str, days: int | None) -> None:
     if days is not None and not 0 <= days <= DAYS_MAX:
-        raise BadRequest(f"--lock must be from 1d to {DAYS_MAX}d, or off")
+        raise BadField(f"--lock must be from 1d to {DAYS_MAX}d, or off", "lockDays", f"Enter at most {DAYS_MAX} days.")
     if days and parse_address(address).scheme != "s3":
         raise BadRequest(f"--lock: {NOT_S3}")
 
@@ -79,7 +79,8 @@ def _configure(bucket: Bucket, days: int | None, before: BackupLock | None, now:
     except (CannotLock, TargetFailed) as error:
         if is_required:
             reason = f"cannot lock the backups: {error.message}. To back up without a lock, pass --lock off"
-            raise BadRequest(reason) from error
+            advice = f"The backups cannot be locked: {error.message}. Enter 0 to back up without a lock."
+            raise BadField(reason, "lockDays", advice) from error
         return msgspec.structs.replace(lock, days=0, obstacle=error.message)
     return lock
 

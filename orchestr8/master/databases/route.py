@@ -2,6 +2,7 @@
 
 GET  databases/NS                                   {engines, hasBackupTarget, archives}
 POST databases/NS/NAME/upgrade   UpgradeParameters  start the operation and follow it (master/operations/route.py)
+GET  databases/NS/NAME/users                        {users}: the applications and workloads that have its URL
 GET  databases/NS/NAME/backups                      {backups, ranges}, after lines of progress
 POST databases/NS/NAME/restore-point                {id}, which is empty if the database's volume has no snapshots
 """
@@ -19,6 +20,7 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.operation import DATABASE_UPGRADE, OperationSpec
 from orchestr8.api.validation import syntax
 from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.applications.boundary import DATABASE, Ref, Scope
 from orchestr8.applications.databases import objects
 from orchestr8.applications.databases.engines import ENGINES, POSTGRES
 from orchestr8.applications.objects import Document
@@ -32,6 +34,7 @@ from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.databases.upgrade import UpgradeParameters
 from orchestr8.master.operations.progress import progress_response
 from orchestr8.master.operations.route import operation_spec, start_operation
+from orchestr8.master.state.boundaries import boundaries_in
 from orchestr8.master.storage.access.serving_nodes import node_serving
 from orchestr8.master.storage.health.backups import claimed_volumes
 from orchestr8.master.storage.recovery.history import database_claims, read_history
@@ -70,6 +73,11 @@ async def answer(deps: ApiDeps, call: Call) -> AnyResponse:
             call.require(Attributes("update", "apps", "deployments", namespace=namespace, name=name))
             await deps.store.read_barrier()
             return _upgrade(deps, call, namespace, name, call.request.json(UpgradeParameters))
+        case "GET", [namespace, name, "users"]:
+            call.require(Attributes("list", "apps", "deployments", namespace=namespace))
+            await deps.store.read_barrier()
+            users = boundaries_in(deps.store.view(), namespace).other_users(Ref("Secret", name), Scope(DATABASE, name))
+            return json_response({"users": [each._asdict() for each in users]})
         case "GET", [namespace, name, "backups"]:
             explanation = f"a database's backups need the role admin in namespace {namespace}, or {DEVELOPER_ROLE}"
             call.require(operation_permission("create", namespace), explanation)

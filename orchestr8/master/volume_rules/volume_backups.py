@@ -42,6 +42,7 @@ class BackupHealth(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """``last`` is the newest backup in the current target. ``error`` explains FAILED and UNVERIFIED.
 
     The target has every write before ``saved_until``. A continuous backup saves a change within ``interval_seconds``.
+    A PENDING volume gets its first backup at ``first_due_at``.
     """
 
     state: str
@@ -50,6 +51,7 @@ class BackupHealth(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     error: str = ""
     saved_until: dt.datetime | None = None
     interval_seconds: int | None = None
+    first_due_at: dt.datetime | None = None
 
 
 def backup_health(view: View, volume: PersistentVolume, now: dt.datetime) -> BackupHealth:
@@ -89,6 +91,7 @@ def backup_health(view: View, volume: PersistentVolume, now: dt.datetime) -> Bac
         error=error,
         saved_until=until,
         interval_seconds=round(interval.total_seconds()) if interval else None,
+        first_due_at=next_backup_at(view, target, volume, claim, now) if state == PENDING else None,
     )
 
 

@@ -88,7 +88,7 @@ def test_volume_is_backed_up_restored_and_recovered_from_the_trash(cluster, visi
                 re.compile("localUp to date.*snapshot.*Restore"), timeout=90_000
             )
             expect(row(tab, "Trash", "ledger/drafts")).to_contain_text(
-                re.compile("deleted.*orchestr8 revert pvc/drafts -n ledger"), timeout=90_000
+                re.compile("deleted.*RestorePurge"), timeout=90_000
             )
             expect(row(tab, "Operations", re.compile("^restore-books-"))).to_contain_text("Succeeded")
             check_commands(tab, "storage?namespace=ledger")

@@ -98,21 +98,19 @@ async def _read_on_master(
     except ResticFailed as error:
         if target.scheme != "file":
             raise ResticFailed(f"this master cannot list the backups: {error.message}") from error
-        problems = [error.message]
+        cause = error.message
     request = restic_rpc.CatalogRequest(target=target.path, repository=repository.path)
     for node in [each.metadata.name for each in view.list(Node) if each.is_ready][:_NODES_TO_TRY]:
         copy = work / f"from-{node}"
         try:
             await _download_catalog(sessions, node, request, copy)
         except Orchestr8Error as error:
-            problems.append(f"node {node}: {error}")
+            get_logger().warning("a node cannot read the backup target", node=node, why=error.message)
+            cause = f"node {node}: {error.message}"  # the hosts usually fail alike, so one cause is enough
             continue
         async with open_restic(msgspec.structs.replace(repository, address=copy.as_uri()), work) as restic:
             return await read(restic)
-    raise Unavailable(
-        f"this master cannot list the backups, and no node can send it their files ({'; '.join(problems)}): check that "
-        f"a ready worker has {target.path}"
-    )
+    raise Unavailable(f"no host can read the backup target ({cause})")
 
 
 async def _download_catalog(

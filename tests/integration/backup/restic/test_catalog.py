@@ -102,4 +102,5 @@ async def test_node_sends_the_encrypted_files_if_the_master_cannot_read_them(clu
     assert cluster.nodes_with_password() == set()
 
     (tmp_path / "target" / "cluster").rmdir()  # the target is not mounted
-    assert "no node can send" in (await cluster.last_line("GET", "data/backups"))["error"]["message"]
+    message = (await cluster.last_line("GET", "data/backups"))["error"]["message"]
+    assert message.startswith("no host can read the backup target") and message.count("No such file") == 1
