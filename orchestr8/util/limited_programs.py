@@ -40,6 +40,10 @@ class ChildResult(NamedTuple):
     errors: str
 
 
+def with_memory_limit(command: Sequence[str], memory_bytes: int) -> tuple[str, ...]:
+    return ("/bin/sh", "-c", _LIMITED, "sh", str(memory_bytes // limits.KIB), *command)
+
+
 async def run_limited(
     command: Sequence[str], directory: Path, environment: Mapping[str, str], budget: ChildLimits, stdin: bytes = b""
 ) -> ChildResult:
@@ -48,12 +52,11 @@ async def run_limited(
     Raises DiskLimitExceeded, ProgramTimeout and OSError.
     """
     input_file, output_file = directory / "input", directory / "output"
-    limited = ("/bin/sh", "-c", _LIMITED, "sh", str(budget.memory_bytes // limits.KIB), *command)
     input_file.write_bytes(stdin)
     with input_file.open("rb") as source, output_file.open("wb") as output:
         input_file.unlink()  # it may contain keys
         async with open_program(
-            limited,
+            with_memory_limit(command, budget.memory_bytes),
             seconds=budget.seconds,
             kill_group=True,
             stdin=source,

@@ -36,6 +36,7 @@ class Feature(Enum):
     DEVELOPERS = "0.4.0", "give a namespace to a developer"
     EARLIER_COPIES = "0.4.0", "copy a snapshot or deleted data"
     APPLICATION_EXPORTS = "0.4.0", "export or import an application with its data"
+    DUMPS = "0.4.0", "import or export a dump with this command line"
     TARGET_TAKEOVER = "0.4.0", "take over a backup target"
     BACKUP_LOCK = "0.4.0", "lock backups"
     REQUEST_LOG = "0.4.0", "log requests"

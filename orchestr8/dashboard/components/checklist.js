@@ -12,7 +12,7 @@ const REFRESH_SECONDS = 15;
 const CLUSTER_NAMESPACE = "kube-system"; // its channels receive the alerts of the whole cluster
 const secrets = (verb) => ({ verb, kind: "Secret", namespace: CLUSTER_NAMESPACE });
 
-/** Each `read(refresh)` resolves to the missing items, as [name, reason, button]. */
+/** Each `read(refresh)` resolves to the missing items, as {name, reason, button}. */
 const CHECKS = [
   { need: ADMINISTRATOR, read: missingBackups },
   { need: [EDIT_SETTINGS, { ...EDIT_SETTINGS, verb: "get" }], read: missingCertificates },
@@ -32,37 +32,49 @@ export async function showChecklist(page, box) {
     // A check that fails keeps its last result. The header already reports a master that does not answer.
     await Promise.allSettled(
       checks.map(async ({ read }, index) => {
-        items[index] = await read(refresh);
+        items[index] = (await read(refresh)).map(itemLine);
       }),
     );
-    const lines = items.flat().map(itemLine);
+    const lines = items.flat();
     const list = h("ul", { class: "steps" }, lines);
     fill(box, lines.length > 0 && h("section", { class: "card", "aria-label": TITLE }, h("h2", TITLE), list));
   }
   if (checks.length && !page.signal.aborted) await page.every(REFRESH_SECONDS, refresh);
 }
 
-const itemLine = ([name, reason, button]) =>
+/** @param {ApiObject} item */
+const itemLine = ({ name, reason, button }) =>
   h("li", { class: "row spread" }, h("div", status("warn", name), h("div", { class: "muted" }, reason)), button);
 
+/** @returns {Promise<ApiObject[]>} */
 async function missingBackups(refresh) {
   const described = await api.get(TARGET);
   const { target, isRecoveryKeySaved } = described;
   const fault = targetFault(described);
   const run = () => saveRecoveryKey(target?.address).then(refresh);
   return [
-    fault && ["Backups", fault, setUpBackupsButton(refresh, target ? "Change the target" : undefined)],
-    !isRecoveryKeySaved && [
-      "Recovery key",
-      "No backup can be read without it, and nobody has confirmed a copy outside the cluster.",
-      action("Save the recovery key", { run }),
-    ],
-  ].filter(Boolean);
+    fault && {
+      name: "Backups",
+      reason: fault,
+      button: setUpBackupsButton(refresh, target ? "Change the target" : undefined),
+    },
+    !isRecoveryKeySaved && {
+      name: "Recovery key",
+      reason: "No backup can be read without it, and nobody has confirmed a copy outside the cluster.",
+      button: action("Save the recovery key", { run }),
+    },
+  ].flatMap((each) => each || []);
 }
 
 async function missingCertificates(refresh) {
   if ((await readAcme()).directory) return [];
-  return [["Certificates", "Sites get no certificate that browsers trust.", acmeButton(undefined, refresh)]];
+  return [
+    {
+      name: "Certificates",
+      reason: "Sites get no certificate that browsers trust.",
+      button: acmeButton(undefined, refresh),
+    },
+  ];
 }
 
 async function missingAlerts() {
@@ -70,5 +82,5 @@ async function missingAlerts() {
   if (channels.some(({ state }) => ["Working", "Idle"].includes(state))) return [];
   const reason = channels.length ? "No channel of the cluster works." : "Nobody is told when something fails.";
   const address = href("notifications", { namespace: CLUSTER_NAMESPACE });
-  return [["Alerts", reason, h("a", { class: "button", href: address }, "Set up alerts")]];
+  return [{ name: "Alerts", reason, button: h("a", { class: "button", href: address }, "Set up alerts") }];
 }

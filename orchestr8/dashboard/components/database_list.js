@@ -1,4 +1,4 @@
-// The table of the databases of `orchestr8 database`, with the buttons that restore, upgrade and delete them.
+// The table of the databases of `orchestr8 database`, with the buttons that import, export, restore, upgrade and delete them.
 
 import {
   action,
@@ -17,6 +17,7 @@ import {
   table,
 } from "../lib/ui.js";
 import { setUpBackupsButton } from "./backup_target/form.js";
+import { exportDump, importDump } from "./database_dumps.js";
 import { textInput } from "./inputs.js";
 import { redrawPage, textColumn } from "./object_parts.js";
 import { restoreDatabaseButton } from "./past/buttons.js";
@@ -75,10 +76,17 @@ function buttons(database, engines) {
     ];
     return dialog({ title: `Connect to ${name}`, body });
   };
+  const exec = { verb: "create", kind: "Pod", subresource: "exec", namespace };
+  const isPostgres = engineOf(database) === "postgres";
+  const route = address(namespace, name);
   return [
     action("Connect", { run: connect, writes: false }),
+    engineOf(database) !== "valkey" && [
+      action("Import", { need: [exec, need("update")], run: () => importDump(route, namespace, name) }),
+      action("Export", { need: exec, run: () => exportDump(route, name, isPostgres) }),
+    ],
     restoreDatabaseButton(database),
-    engineOf(database) === "postgres" &&
+    isPostgres &&
       action("Upgrade", { need: need("update"), run: () => upgrade(namespace, name, engines.postgres.version) }),
     action("Delete", {
       need: need("delete"),
@@ -96,7 +104,7 @@ async function upgrade(namespace, name, newest) {
     field("Major version", version),
     field("Image", image, "Leave empty for the official image."),
     notice("busy", "The database stops while its data is copied. After a failure, the old version continues."),
-    h("p", "The upgrade continues if you close this dialog. You can cancel it under Operations on the Storage page."),
+    h("p", "The upgrade continues if you close this dialog. Follow or cancel it on the Databases page."),
     progress,
   ];
   const run = async () => {

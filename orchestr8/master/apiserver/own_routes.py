@@ -116,14 +116,23 @@ class Call:
         self._body.is_authorized = True
 
     async def api(
-        self, method: str, path: str, query: str = "", body: bytes = b"", content_type: str = JSON, *, acting: str = ""
+        self,
+        method: str,
+        path: str,
+        query: str = "",
+        body: bytes = b"",
+        content_type: str = JSON,
+        *,
+        acting: str = "",
+        subprotocol: str = "",
     ) -> AnyResponse:
         """Send a normal API request with the caller's credentials. Errors are returned as responses, not raised.
 
-        ``acting`` is a key for ``Identity.extra``, which tells admission the purpose of the request.
+        ``acting`` is a key for ``Identity.extra``, which tells admission the purpose of the request. With a
+        ``subprotocol``, the request asks for a WebSocket, which the caller runs with a socket of its own.
         """
         headers = {name: value for name, value in self.request.headers.items() if name not in _BODY_HEADERS}
-        headers["content-type"] = content_type
+        headers |= {"content-type": content_type, "sec-websocket-protocol": subprotocol}
         return await self._handle(
             msgspec.structs.replace(
                 self.request,
@@ -133,7 +142,7 @@ class Call:
                 headers=headers,
                 body=body,
                 withheld_body=None,
-                upgrade=False,
+                upgrade=bool(subprotocol),
                 spdy=False,
                 identity_extra={acting: ()} if acting else {},
             )

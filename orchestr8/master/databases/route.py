@@ -4,6 +4,7 @@ GET  databases/NS                                   {engines, hasBackupTarget, a
 POST databases/NS/NAME/upgrade   UpgradeParameters  start the operation and follow it (master/operations/route.py)
 GET  databases/NS/NAME/users                        {users}: the applications and workloads that have its URL
 GET  databases/NS/NAME/backups                      {backups, ranges}, after lines of progress
+GET  databases/NS/NAME/import, .../export           WebSockets (dumps/route.py)
 POST databases/NS/NAME/restore-point                {id}, which is empty if the database's volume has no snapshots
 """
 
@@ -16,21 +17,21 @@ from msgspec.structs import replace
 
 from orchestr8.api.access.rbac import DEVELOPER_ROLE
 from orchestr8.api.access.rules import Attributes
-from orchestr8.api.encoding import codec
 from orchestr8.api.operation import DATABASE_UPGRADE, OperationSpec
 from orchestr8.api.validation import syntax
-from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.applications.boundary import DATABASE, Ref, Scope
 from orchestr8.applications.databases import objects
 from orchestr8.applications.databases.engines import ENGINES, POSTGRES
 from orchestr8.applications.objects import Document
 from orchestr8.errors import BadRequest, NotFound
 from orchestr8.master.access.operation_requests import operation_permission
-from orchestr8.master.apiserver.deadline import extend_deadline
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import AnyResponse, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
+from orchestr8.master.databases.dumps.route import answer_dump
+from orchestr8.master.databases.lookup import find_database
+from orchestr8.master.databases.restore_point import take_restore_point
 from orchestr8.master.databases.upgrade import UpgradeParameters
 from orchestr8.master.operations.progress import progress_response
 from orchestr8.master.operations.route import operation_spec, start_operation
@@ -38,17 +39,10 @@ from orchestr8.master.state.boundaries import boundaries_in
 from orchestr8.master.storage.access.serving_nodes import node_serving
 from orchestr8.master.storage.health.backups import claimed_volumes
 from orchestr8.master.storage.recovery.history import database_claims, read_history
-from orchestr8.master.storage.restore_points.claims import (
-    create_snapshots,
-    describe_failures,
-    list_snapshots,
-    snapshot_claims,
-)
-from orchestr8.master.storage.restore_points.notes import build_note
 from orchestr8.master.volume_rules.backup_target import read_outage, read_target
 from orchestr8.master.volume_rules.volume_backups import status_in
 
-_NEWEST_VERSION, _SNAPSHOT_SECONDS = 99, 15.0
+_NEWEST_VERSION = 99
 
 
 async def answer(deps: ApiDeps, call: Call) -> AnyResponse:
@@ -82,11 +76,13 @@ async def answer(deps: ApiDeps, call: Call) -> AnyResponse:
             explanation = f"a database's backups need the role admin in namespace {namespace}, or {DEVELOPER_ROLE}"
             call.require(operation_permission("create", namespace), explanation)
             await deps.store.read_barrier()
-            return _answer_backups(deps, call, namespace, _find_database(deps, namespace, name)[1])
-        case "POST", [namespace, name, "restore-point"]:
+            return _answer_backups(deps, call, namespace, find_database(deps, namespace, name)[1])
+        case "GET", [namespace, name, ("import" | "export") as verb]:
+            return answer_dump(deps, call, namespace, name, verb)
+        case "POST", [namespace, name, "restore-point"]:  # the command line of 0.3.0 runs its imports itself
             call.require(Attributes("update", "apps", "deployments", namespace=namespace, name=name))
             await deps.store.read_barrier()
-            return json_response({"id": await _take_restore_point(deps, *_find_database(deps, namespace, name))})
+            return json_response({"id": await take_restore_point(deps, *find_database(deps, namespace, name))})
     raise NotFound(NO_SUCH_RESOURCE)
 
 
@@ -99,34 +95,12 @@ def _answer_backups(deps: ApiDeps, call: Call, namespace: str, database: objects
     return call.stream(progress_response(list_backups), None)
 
 
-def _find_database(deps: ApiDeps, namespace: str, name: str) -> tuple[Deployment, objects.Database]:
-    deployment = deps.store.view().get(Deployment, namespace, name)
-    if deployment is None or (database := objects.Database.of(codec.to_builtins(deployment))) is None:
-        raise NotFound(f"there is no database {name} in namespace {namespace}")
-    return deployment, database
-
-
-async def _take_restore_point(deps: ApiDeps, deployment: Deployment, database: objects.Database) -> str:
-    """Snapshot only the database's claim, so that undoing an import keeps the namespace's other data."""
-    view = deps.store.view()
-    own, _ = snapshot_claims(view, deployment.metadata.namespace, [database.claim])
-    if not own:
-        return ""
-    with extend_deadline(2 * _SNAPSHOT_SECONDS):
-        held, _ = await list_snapshots(deps, own, _SNAPSHOT_SECONDS)
-        note = build_note(view, deployment, deps.clock.now(), held.values())
-        point, failures = await create_snapshots(deps, own, note, _SNAPSHOT_SECONDS)
-    if failures:
-        raise BadRequest(f"cannot take a restore point: {describe_failures(failures)}")
-    return point
-
-
 def _upgrade(deps: ApiDeps, call: Call, namespace: str, name: str, parameters: UpgradeParameters) -> AnyResponse:
     def is_same(other: OperationSpec) -> bool:
         """The claim differs if the running upgrade has switched already."""
         return replace(other, parameters=other.parameters | {"claim": spec.parameters["claim"]}) == spec
 
-    _, database = _find_database(deps, namespace, name)
+    _, database = find_database(deps, namespace, name)
     if database.engine_name != POSTGRES:
         raise BadRequest(
             f"only PostgreSQL needs this command. Back up {name}, read {database.engine.title}'s upgrade notes, and "

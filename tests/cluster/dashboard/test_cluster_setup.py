@@ -117,7 +117,7 @@ def _enable_acme(cluster, tab, authority):
     curl = ["curl", "-s", "-o", "/dev/null", "-w", "%{http_code}", *trust, "https://first.lab/"]
     with space(cluster.api, "first") as here:
         options = ("--name=first", "--port=8080", "--host=first.lab", "-n", here.name)
-        cluster.cli("deploy", WEB, *options, timeout_seconds=320)
+        cluster.cli("deploy", f"--image={WEB}", *options, timeout_seconds=320)
         until("the site is trusted", lambda: client.run(curl, check=False).stdout, holds="200".__eq__, seconds=180)
 
 

@@ -74,8 +74,8 @@ def test_lost_host_is_restored_after_its_plan(cluster, visit, garage):
             cluster.lab[lost].power_off()
             until(
                 "the host no longer answers",
-                lambda: cluster.cli("status", check=False),
-                holds=lambda text: f"orchestr8 node restore {lost}" in text,
+                lambda: cluster.cli("node", "restore", lost, "--dry-run", check=False),
+                holds=lambda text: "has been unreachable" in text,
                 seconds=120,
                 step=2,
             )

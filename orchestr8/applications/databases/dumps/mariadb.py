@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
-from shlex import quote
 
 from orchestr8.applications.databases.dumps.mariadb_lexer import MariadbLexer
 from orchestr8.applications.databases.dumps.mariadb_names import database_qualifiers
@@ -15,6 +14,7 @@ from orchestr8.applications.databases.dumps.translation import (
     SEVERAL_DATABASES,
     SqlToken,
     Translator,
+    UnusableStatement,
     decode,
     encode,
     replace_spans,
@@ -150,11 +150,10 @@ class MariadbTranslator(Translator):
             elif name.lower() in _SYSTEM_DATABASES:
                 continue
             elif kind == "trigger":
-                title = self._title(named)
-                raise BadRequest(
+                raise UnusableStatement(
                     f"the trigger at line {statement.line} uses the database {name}, so it would fail every write. "
-                    f"If that is the dump's database, begin the dump with `USE {name};`. To import without the "
-                    f"trigger, add --skip {quote(title)}"
+                    f"If that is the dump's database, begin the dump with `USE {name};`",
+                    self._title(named),
                 )
             elif kind in _PROGRAMS:
                 self._warn("these will fail where they use another database: {}", self._title(named))

@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
-from shlex import quote
 
 from orchestr8 import limits
 from orchestr8.applications.databases.dumps import providers
@@ -33,6 +32,7 @@ from orchestr8.applications.databases.dumps.translation import (
     SEVERAL_DATABASES,
     SqlToken,
     Translator,
+    UnusableStatement,
     decode,
     encode,
     replace_spans,
@@ -296,10 +296,8 @@ class PostgresTranslator(Translator):
 
     def _holds_data(self, statement: Statement, table: tuple[str, str]) -> BadRequest:
         owner = self._absent_schemas.get(table[0]) or "of the provider"
-        return BadRequest(
-            f"{'.'.join(table)} has rows, but this database lacks its extension {owner}. To import without these "
-            f"rows, add --skip {quote(self._title(statement))}"
-        )
+        message = f"{'.'.join(table)} has rows, but this database lacks its extension {owner}"
+        return UnusableStatement(message, self._title(statement))
 
     def _adapt(self, statement: Statement, tokens: list[SqlToken], words: list[str]) -> bytes:
         text = statement.text

@@ -10,6 +10,7 @@ from orchestr8.applications.databases.scripts import read_script
 
 MAY_HAVE_IMPORTED = 9  # an exit code
 IRREVERSIBLE = "loading the dump"  # logged when an interruption no longer cancels the import
+NOT_EMPTY = "the database is not empty"
 _NO_LIMITS = "-c statement_timeout=0 -c idle_in_transaction_session_timeout=0 -c default_transaction_read_only=off"
 _SUPERUSERS = f"{SUPERUSER_OPTIONS} {_NO_LIMITS}"
 _AS_APP = f"PGCLIENTENCODING=UTF8 PGOPTIONS='{_NO_LIMITS} -c standard_conforming_strings=on' psql -Xq -U app"
@@ -82,7 +83,7 @@ load() {{
 trap '' PIPE
 events="select name from mysql.event where db = 'app'"
 [ -n "$1" ] || [ -z "$(admin "show tables from app; select name from mysql.proc where db = 'app'; $events")" ] ||
-  fail 'the database is not empty: add --replace to discard its contents'
+  fail '{NOT_EMPTY}'
 mkdir /tmp/importing 2>/dev/null || fail 'another import is running: wait until it has finished'
 discard='drop database if exists orchestr8import; drop user if exists orchestr8import@localhost'
 trap 'rm -f /data/import.sql; admin "$discard" || true; rmdir /tmp/importing' EXIT

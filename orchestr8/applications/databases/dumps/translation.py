@@ -3,16 +3,25 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import islice
 from typing import NamedTuple
 
 from orchestr8.applications.databases.dumps.scanner import Statement
+from orchestr8.errors import BadRequest
 
 END_OF_INPUT = "-- end of the import"
 SEVERAL_DATABASES = "it has several databases: dump only the one to import"
 _TITLE_ENDS = ("(", "=", "as", "from", "is", "like", "partition", "select", "using", "values", "with")
 _TITLE_TOKENS, _MOST_TITLES, _MOST_NAMES, _NAME_CHARS = 12, 200_000, 50, 200
+
+
+class UnusableStatement(BadRequest):
+    """The dump is refused. If there is a ``title``, it can be imported without the statements that begin with it."""
+
+    def __init__(self, message: str, title: str) -> None:
+        super().__init__(message)
+        self.title = title
 
 
 class SqlToken(NamedTuple):
@@ -51,7 +60,8 @@ class Translator(ABC):
     """Translates one dump once. ``skipped`` has the first words of the statements that the user wants to leave out."""
 
     def __init__(self, skipped: Sequence[str]) -> None:
-        self.titles: dict[int, str] = {}  # by the line that the client's error would name
+        self.on_title: Callable[[int, str], None] = lambda line, title: None
+        self._titled_lines: set[int] = set()
         self._names: dict[str, dict[str, None]] = {}
         self._skipped = [
             [unquote(each.word) for each in self._tokenize(Statement(text, text, 0))] for text in map(encode, skipped)
@@ -82,14 +92,15 @@ class Translator(ABC):
     def _is_skipped(self, statement: Statement) -> bool:
         for words in filter(None, self._skipped):
             if words == [unquote(each.word) for each in islice(self._tokenize(statement), len(words))]:
-                self._warn("left out because of --skip: {}", self._title(statement))
+                self._warn("left out as requested: {}", self._title(statement))
                 return True
         return False
 
     def _remember_title(self, statement: Statement, line: int) -> None:
-        """A line with several statements has no title."""
-        if len(self.titles) < _MOST_TITLES:
-            self.titles[line] = "" if line in self.titles else self._title(statement)
+        """``line`` is the one that the client's error would name. A line with several statements has no title."""
+        if len(self._titled_lines) < _MOST_TITLES:
+            self.on_title(line, "" if line in self._titled_lines else self._title(statement))
+            self._titled_lines.add(line)
 
     def _title(self, statement: Statement) -> str:
         """Return the first words, such as "CREATE TABLE public.orders"."""

@@ -168,7 +168,8 @@ def import_(cluster: Cluster, name: str, file: Path, replace: bool, skip: tuple[
     """
     if not file.is_file() and not file.is_dir():
         raise click.UsageError("FILE is read twice, so it cannot be a pipe: save the dump first")
-    transfer = DumpTransfer(cluster, find_database(cluster, name), _wait_for_pod(cluster, name))
+    transfer = DumpTransfer(cluster, find_database(cluster, name))
+    _wait_for_pod(cluster, name)
     transfer.import_dump(file, replace=replace, yes=yes, skipped=skip)
 
 
@@ -183,7 +184,9 @@ def export(cluster: Cluster, name: str, file: Path | None) -> None:
     """
     if file is not None and file.exists():
         raise click.UsageError(f"--output: {file} already exists: choose another name")
-    DumpTransfer(cluster, find_database(cluster, name), _wait_for_pod(cluster, name)).export_dump(file)
+    transfer = DumpTransfer(cluster, find_database(cluster, name))
+    _wait_for_pod(cluster, name)
+    transfer.export_dump(file)
 
 
 @database.command(epilog="\b\nExamples:\n  orchestr8 database upgrade db --to 18\n")

@@ -11,17 +11,18 @@ from collections.abc import Iterable, Iterator
 from functools import partial
 from pathlib import Path
 
-from orchestr8.cli.data.volumes.tar_files import open_decompressed
+from orchestr8.applications.databases.dumps.messages import DataEntry
 from orchestr8.errors import BadRequest
+from orchestr8.util.compression import open_decompressed
 
 CONTENTS = "toc.dat"
 _CHUNK_BYTES, _HEADER_BYTES = 256 * 1024, 20
 
 
-def data_files(directory: Path, listing: str) -> Iterator[str]:
-    """Yield the names of the files in the order in which pg_restore reads them, given the output of its --list."""
-    for number, kind in re.findall(r"^(\d+); \d+ \d+ (TABLE DATA|BLOBS|LARGE OBJECTS) ", listing, re.MULTILINE):
-        if kind == "TABLE DATA":
+def data_files(directory: Path, entries: Iterable[DataEntry]) -> Iterator[str]:
+    """Yield the names of the files in the order in which pg_restore reads them, given the entries that it lists."""
+    for number, has_large_objects in entries:
+        if not has_large_objects:
             yield f"{number}.dat"
             continue
         index = "blobs.toc" if (directory / "blobs.toc").exists() else f"blobs_{number}.toc"

@@ -5,26 +5,20 @@ An ordinary tar file gets the trailer of our archives while it is sent, so maste
 
 from __future__ import annotations
 
-import bz2
 import gzip
 import hashlib
-import io
 import lzma
 import tarfile
 import zlib
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 from orchestr8.cli.output.failures import Failure
+from orchestr8.util.compression import open_decompressed
 from orchestr8.worker.agent.host.volumes.archive import END_BYTES, ArchiveCheck, archive_end
 
 _CHUNK_BYTES = 256 * 1024
 _END_OF_TAR = 2 * tarfile.BLOCKSIZE  # of zeros
-_DECOMPRESSORS: dict[bytes, Callable[[Path], io.BufferedIOBase]] = {
-    b"\x1f\x8b": gzip.GzipFile,
-    b"BZh9": bz2.BZ2File,
-    b"\xfd7zXZ": lzma.LZMAFile,
-}
 _ADVICE = "use a file from `orchestr8 volume backup -o`, or from `tar -C DIRECTORY -cf FILE .`"
 
 
@@ -83,10 +77,3 @@ class LocalArchive:
         with open_decompressed(self._path) as source:
             while chunk := source.read(_CHUNK_BYTES):
                 yield chunk
-
-
-def open_decompressed(path: Path) -> io.BufferedIOBase:
-    with path.open("rb") as source:
-        start = source.read(8)
-    opener = next((each for magic, each in _DECOMPRESSORS.items() if start.startswith(magic)), None)
-    return opener(path) if opener is not None else path.open("rb")

@@ -8,18 +8,28 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import io
+import queue
 import subprocess
 import tempfile
 import threading
-from collections.abc import Iterable, Iterator
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
-from typing import IO, Any, cast
+from typing import Any, cast
 
 import pytest
+import trio
 
+from orchestr8.applications.databases.dumps.messages import Done, Failed
 from orchestr8.applications.databases.engines import ENGINES
 from orchestr8.cli.applications.databases import dumps
+from orchestr8.master.apiserver.messages import ClientGone
+from orchestr8.master.databases.dumps.connection import DumpConnection
+from orchestr8.master.databases.dumps.importing import DumpImport, ImportOptions
+from orchestr8.master.databases.dumps.route import export_dump
+from orchestr8.master.databases.dumps.streams import ScriptFailed, Sink, Source, discard, run_beside
+from orchestr8.util.async_programs import open_program
 from tests import ROOT
 from tests.cluster.api import until
 from tests.cluster.data.database_images import NEW_POSTGRES, OLD_POSTGRES
@@ -81,12 +91,13 @@ def serve(name: str, factory: pytest.TempPathFactory, *, is_source: bool = False
 
 
 class Server(dumps.DumpTransfer):
-    """Runs the command's scripts in a container instead of a pod."""
+    """Joins the command to a master's import and export, whose scripts run in a container instead of a pod."""
 
     def __init__(self, container: Container, name: str) -> None:
         self.container, self.name = container, name
-        self.is_postgres = self._is_postgres = name.startswith("postg")
+        self.is_postgres = name.startswith("postg")
         self._name, self._cluster = "db", cast(Any, SimpleNamespace(namespace="default"))
+        self._undo, self._is_irreversible = "", False
         login = "mysql -u root" if name.startswith("mysql") else "mariadb -u mysql"
         self.admin = f"{login} -S /tmp/mariadb.sock --default-character-set=utf8mb4 --max-allowed-packet=1G"
 
@@ -111,34 +122,79 @@ class Server(dumps.DumpTransfer):
         self.export_dump(path)
         return path
 
-    def _take_restore_point(self, *, must_ask: bool) -> str:
-        return ""
+    def _connect(self, verb: str, **query: Any) -> Any:
+        async def take_restore_point() -> str:
+            return "point"
 
-    def _run(
-        self, script: str, arguments: list[str], source: Iterable[bytes], log: bytearray | None = None
-    ) -> Iterator[bytes]:
-        def feed(stdin: IO[bytes]) -> None:
-            try:
-                with contextlib.suppress(BrokenPipeError), stdin:
-                    stdin.writelines(source)
-            except Exception as error:  # noqa: BLE001 (raised again below)
-                failures.append(error)
+        async def transfer(client: DumpConnection) -> Done | Failed:
+            if verb == "export":
+                return await export_dump(self._run_script, client.send_data, self.is_postgres, query["archive"])
+            options = ImportOptions(self.is_postgres, query["directory"], query["replace"], tuple(query["skip"]))
+            return await DumpImport(options, client, self._run_script).run(take_restore_point)
 
-        failures: list[Exception] = []
-        command, pipe = self.container.command(script, *arguments), subprocess.PIPE
-        with tempfile.TemporaryFile() as errors:
-            with subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=errors) as process:
-                assert process.stdout is not None
-                (feeder := threading.Thread(target=feed, args=[process.stdin], daemon=True)).start()
-                while chunk := process.stdout.read(65536):
-                    yield chunk
-                feeder.join()
-            errors.seek(0)
-            (log := bytearray() if log is None else log).extend(errors.read()[-32768:])
-        if failures:
-            raise failures[0]
-        if process.returncode:
-            raise dumps._ScriptFailed(process.returncode, log.decode(errors="replace"))
+        return _Master(transfer)
+
+    async def _run_script(
+        self, script: str, arguments: Sequence[str], source: Source, sink: Sink, *, on_log: Sink = discard
+    ) -> str:
+        async def send(chunk: bytes) -> None:
+            if not await program.send(chunk):
+                await trio.sleep_forever()
+
+        async def feed() -> None:
+            await source(send)
+            await program.close_input()
+
+        async def drain() -> None:
+            while chunk := await program.receive():
+                await sink(chunk)
+            await program.finish()
+
+        log, command = bytearray(), self.container.command(script, *arguments)
+        async with open_program(command, seconds=1_800, on_stderr=log.extend, stdin=subprocess.PIPE) as program:
+            await run_beside(drain, feed)
+        text = log[-32768:].decode(errors="replace")
+        if status := program.process.returncode:
+            raise ScriptFailed(status, text)
+        return text
+
+
+class _Master:
+    """Serves one transfer in a thread, and stands in for the command's WebSocket."""
+
+    def __init__(self, transfer: Callable[[DumpConnection], Awaitable[Done | Failed]]) -> None:
+        self.open = True
+        self._to_client, self._to_master = queue.Queue[bytes](), queue.Queue[bytes | None]()
+        self._thread = threading.Thread(target=trio.run, args=[self._serve, transfer], daemon=True)
+
+    def __enter__(self) -> _Master:
+        self._thread.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._to_master.put(None)
+        self._thread.join()
+
+    def send(self, channel: int, data: bytes) -> None:
+        self._to_master.put(bytes([channel]) + data)
+
+    def received(self) -> Iterator[tuple[int, bytes]]:
+        message = self._to_client.get()
+        self.open = bool(message)
+        if message:
+            yield message[0], message[1:]
+
+    async def _serve(self, transfer: Callable[[DumpConnection], Awaitable[Done | Failed]]) -> None:
+        async def send(message: bytes) -> None:
+            self._to_client.put(message)
+
+        receive = partial(trio.to_thread.run_sync, self._to_master.get, abandon_on_cancel=True)
+        client = DumpConnection(cast(Any, SimpleNamespace(send=send, receive=receive)))
+        try:
+            with contextlib.suppress(ClientGone):
+                await client.serve(partial(transfer, client))
+        finally:
+            self._to_client.put(b"")
 
 
 if __name__ == "__main__":

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gzip
 import shlex
 from collections.abc import Iterator
 
@@ -100,7 +101,7 @@ def mariadb(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
         yield server
 
 
-def _refusal(server: Server, dump: str, *, replace: bool = True) -> str:
+def _refusal(server: Server, dump: str | bytes, *, replace: bool = True) -> str:
     with pytest.raises(Failure, match="nothing was changed") as caught:
         server.load(dump, replace=replace)
     return f"{caught.value} {caught.value.hint}"
@@ -170,6 +171,14 @@ def test_postgres_keeps_the_settings_that_app_may_change(postgres: Server) -> No
     assert [each for each in names if each not in warnings] == [] and "secret" not in warnings
     assert postgres.sql("insert into orders values (1); show work_mem") == "7MB"
     assert "app.region" in warnings if postgres.name == "postgresql-13" else postgres.sql("show app.region") == "a;b"
+
+
+def test_postgres_refuses_a_damaged_or_endless_dump(postgres: Server) -> None:
+    packed = gzip.compress(b"create table t (a int);\n" + b"insert into t values (1);\n" * 100_000)
+    assert "ended before" in _refusal(postgres, packed[:-20])
+    one_line = gzip.compress(b"select '") + 1_500 * gzip.compress(b"x" * (1 << 20))
+    assert "needs more memory than an import may use" in _refusal(postgres, one_line)
+    assert postgres.sql("select count(*) from pg_tables where tablename = 't'") == "0"
 
 
 @pytest.mark.slow

@@ -15,6 +15,7 @@ from orchestr8.applications.databases.dumps.mariadb_lexer import MariadbLexer
 from orchestr8.applications.databases.dumps.postgres import PostgresTranslator
 from orchestr8.applications.databases.dumps.postgres_lexer import PostgresLexer
 from orchestr8.applications.databases.dumps.postgres_settings import TargetDatabase
+from orchestr8.applications.databases.dumps.translation import UnusableStatement
 from orchestr8.errors import BadRequest
 from tests.support.hostile_sql import Generator
 from tests.support.seeds import seeds
@@ -90,12 +91,18 @@ def test_mariadb_statements_survive_any_text(seed: int) -> None:
         (b"\\connect a\ncreate table t ();\n\\connect b\ncreate table t ();", "several databases"),
         (b"/* a */ rollback;", "line 1 would interrupt"),
         (b"COPY t FROM stdin; select 1;\n\\.\n", "line 1 would interrupt"),
-        (b"create extension pg_cron; INSERT INTO cron.job VALUES (1);", "--skip 'INSERT INTO cron.job'"),
+        (b"create extension pg_cron; INSERT INTO cron.job VALUES (1);", "cron.job has rows"),
     ],
 )
 def test_unusable_postgres_dump_is_refused(dump: bytes, words: str) -> None:
     with pytest.raises(BadRequest, match=words):
         list(_postgres([dump]).translate())
+
+
+def test_refused_rows_name_the_statement_to_skip() -> None:
+    with pytest.raises(UnusableStatement) as caught:
+        list(_postgres([b"create extension pg_cron; INSERT INTO cron.job VALUES (1);"]).translate())
+    assert caught.value.title == "INSERT INTO cron.job"
 
 
 @pytest.mark.parametrize(
