@@ -134,7 +134,7 @@ class _SavedData:
                 database = self._servers[claim]
                 path = self._directory.add(name := dump_file(database.name))
                 echo(f"dumping database {database.name}", err=True)
-                DumpTransfer(self._cluster, database, state.pod).export_dump(path)
+                DumpTransfer(self._cluster, database).export_dump(path, state.pod)
                 self._record(claim, _BYTES_PER_DUMP_BYTE * self._directory.size_of(name))
                 self.databases.append(database.name)
             if state.has_other_databases:

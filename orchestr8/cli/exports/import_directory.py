@@ -301,12 +301,11 @@ class _Import:
         cluster = self._cluster
         self._wait_for((each for each in self._objects if database_of(each) == database.name), _DATABASE_SECONDS)
         pods = cluster.list(cluster.find("pods"), cluster.namespace, labelSelector=f"{DATABASE_LABEL}={database.name}")
-        ready = (each for each in pods if document_is_ready(each) and "deletionTimestamp" not in each["metadata"])
-        if (pod := next(ready, None)) is None:
+        if not any(document_is_ready(each) and "deletionTimestamp" not in each["metadata"] for each in pods):
             hint = f"orchestr8 why deploy/{shlex.quote(database.name)} -n {cluster.namespace}"
             raise Failure(f"database {database.name} is not ready", hint)
         is_repeated = Ref("Deployment", database.name) in self._live  # an earlier attempt may have loaded a part
-        DumpTransfer(cluster, database, pod["metadata"]["name"]).import_dump(path, replace=is_repeated, yes=True)
+        DumpTransfer(cluster, database).import_dump(path, replace=is_repeated, yes=True)
         claim = cluster.path(ResourceRef(cluster.find("persistentvolumeclaims"), database.claim))
         cluster.api.request("PATCH", claim, {"metadata": {"annotations": {AWAITS_DUMP: None}}}, content_type=MERGE)
 

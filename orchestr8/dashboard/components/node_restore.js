@@ -59,7 +59,8 @@ async function review(name) {
     fill(preview, muted("Checking what will be restored…"));
     const plan = await followOperation(`${address}?dryRun=All`, { body, signal }).catch((error) => error);
     if (body.sameInstant !== sameInstant.checked) return;
-    if (plan instanceof Error) return fill(preview, failure(plan));
+    const advice = plan?.body?.details?.causes?.[0]?.message; // the error's own message names commands
+    if (plan instanceof Error) return fill(preview, advice ? notice("warn", advice) : failure(plan));
     planned = body;
     fill(preview, plan ? planView(plan) : notice("busy", `${name} is already being restored.`));
   }

@@ -18,8 +18,10 @@ from orchestr8.backup.cluster_repository import (
 from orchestr8.backup.manager import BackupManager
 from orchestr8.backup.ownership import FOREIGN, OWNED
 from orchestr8.backup.restic.address import REQUIRED_KEYS, normalize_address, parse_address
+from orchestr8.backup.restic.output import ResticFailed
 from orchestr8.errors import BadRequest, Cause, Conflict, Unavailable
 from orchestr8.master.cluster_backups.saved_key import is_key_saved
+from orchestr8.master.cluster_backups.target_failures import locate_failure
 from orchestr8.master.cluster_backups.target_lock import (
     NOT_S3,
     TURNED_OFF,
@@ -94,13 +96,16 @@ async def set_target(
     credentials = {name: value for name, value in (credentials | params.credentials).items() if value}
     require_credentials(params.address, credentials, f'add them to the Secret "{params.secret}"')
     repository = cluster_repository(params.address, credentials, await keeper.key_sync.key())
-    with trio.move_on_after(_CHECK_SECONDS) as deadline:
-        async with open_own_repository(keeper, repository) as (restic, _):
-            ownership = await owner.claim(restic, params.address, takes_over=params.take_over)
-            if ownership != FOREIGN:
-                lock = await set_lock(repository, params.lock_days, before, clock.now())
-            if ownership == OWNED:
-                await upload_state(keeper, restic)
+    try:
+        with trio.move_on_after(_CHECK_SECONDS) as deadline:
+            async with open_own_repository(keeper, repository) as (restic, _):
+                ownership = await owner.claim(restic, params.address, takes_over=params.take_over)
+                if ownership != FOREIGN:
+                    lock = await set_lock(repository, params.lock_days, before, clock.now())
+                if ownership == OWNED:
+                    await upload_state(keeper, restic)
+    except ResticFailed as error:
+        raise locate_failure(parse_address(params.address).scheme, error.message) from error
     if deadline.cancelled_caught:
         raise Unavailable(f"the target did not respond within {_CHECK_SECONDS:.0f} s: check its address and the keys")
     if ownership == FOREIGN:

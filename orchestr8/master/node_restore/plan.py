@@ -27,7 +27,7 @@ from orchestr8.api.storage.growth import grows_on_node
 from orchestr8.api.storage.layout import RESTIC_FEATURE, layout_of
 from orchestr8.api.storage.replication import REPLICATION_FEATURE, read_replication
 from orchestr8.applications.boundary import Ref
-from orchestr8.errors import Conflict, NotFound, Orchestr8Error
+from orchestr8.errors import Cause, Conflict, NotFound, Orchestr8Error
 from orchestr8.master.clones.record import all_copies
 from orchestr8.master.node_restore.fencing import is_fenced
 from orchestr8.master.state.boundaries import boundaries_in
@@ -115,11 +115,18 @@ def check_is_lost(view: View, name: str, problems: Iterable[Problem], now: dt.da
         return
     fence = f"If it is lost, make sure that it is off, run `orchestr8 node fence {quote(name)}`, and try again"
     if is_rebooting(node, now):
-        raise Conflict(f"node {name} is rebooting as planned, so nothing was restored. {fence}")
+        advice = "The host is rebooting as planned. If it does not return, try again later."
+        raise Conflict(
+            f"node {name} is rebooting as planned, so nothing was restored. {fence}", (Cause("node", advice),)
+        )
     if any((each.reason, each.hurts) == ("NodeNotReady", f"node {name}") and each.hosts for each in problems):
+        advice = (
+            "The host answers pings, so its pods may still run. Start its worker to keep all its data, or power it off."
+        )
         raise Conflict(
             f"the host of node {name} answers pings, so its pods may still run, and nothing was restored. To keep all "
-            f"its data, run there: `systemctl start orchestr8-worker`. {fence}"
+            f"its data, run there: `systemctl start orchestr8-worker`. {fence}",
+            (Cause("node", advice),),
         )
 
 

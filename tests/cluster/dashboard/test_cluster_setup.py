@@ -70,7 +70,7 @@ def _set_s3_target(cluster, tab, garage):
     expect(_error_of(dialog, "Endpoint")).to_contain_text("without the bucket")
     _fill(dialog, {"Endpoint": endpoint})
     button(dialog, "Test and save").click()
-    expect(dialog.locator(".notice.bad")).to_be_visible(timeout=_TEST_MS)
+    expect(_error_of(dialog, "Secret access key")).to_contain_text("refused these keys", timeout=_TEST_MS)
     tab.check_accessibility()
     tab.screenshot("backup-target-s3")
     assert cluster.api.get(_TARGET)["target"] is None
@@ -185,7 +185,11 @@ def test_sftp_target_is_set_and_its_states_stay_true(cluster, visit, tmp_path, w
         dialog.get_by_label("Kind").select_option(label="SFTP server")
         private_key, host_key = sshd.credentials.values()
         _fill(dialog, {"Server": sshd.ip, "Port": sshd.port, "User": "keeper", "Directory": sshd.files})
-        _fill(dialog, {"Private key": private_key, "Host key": host_key})
+        other_key = f"{host_key.split()[0]} {(tmp_path / 'client_key.pub').read_text()}"
+        _fill(dialog, {"Private key": private_key, "Host key": other_key})
+        button(dialog, "Test and save").click()
+        expect(dialog.locator(".field-error")).to_contain_text("this host key", timeout=_TEST_MS)
+        _fill(dialog, {"Host key": host_key})
         tab.check_accessibility()
         tab.screenshot("backup-target-sftp")
         submit_target()

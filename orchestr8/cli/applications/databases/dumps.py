@@ -48,12 +48,14 @@ class DumpTransfer:
         self._undo = ""
         self._is_irreversible = False
 
-    def export_dump(self, path: Path | None) -> None:
+    def export_dump(self, path: Path | None, pod: str = "") -> None:
+        """``pod`` names a server that runs on a copy of the data."""
         suffix = path.suffix if path else ""
         with ExitStack() as stack:
             file = stack.enter_context(replacing(path, 0o600)) if path else sys.stdout.buffer
             target = stack.enter_context(gzip.GzipFile("", "wb", 6, file)) if suffix == ".gz" else file
-            for message in _receive(stack.enter_context(self._connect("export", archive=suffix == ".dump"))):
+            channels = stack.enter_context(self._connect("export", archive=suffix == ".dump", pod=pod))
+            for message in _receive(channels):
                 if isinstance(message, bytes):
                     target.write(message)
                 elif isinstance(message, Failed):

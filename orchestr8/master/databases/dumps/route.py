@@ -1,7 +1,7 @@
 """Serve the WebSockets below /orchestr8/v1/databases/NS/NAME.
 
 GET import   query: replace, directory, and skip for each kind of statement to leave out
-GET export   query: archive, for PostgreSQL's custom format
+GET export   query: archive, for PostgreSQL's custom format, and pod, for a server on a copy of the data
 
 A browser cannot read the response to a refused handshake, so only a missing permission is reported that way.
 """
@@ -18,7 +18,7 @@ from orchestr8.applications.databases.dumps import scripts
 from orchestr8.applications.databases.dumps.messages import Done, Failed
 from orchestr8.applications.databases.engines import POSTGRES
 from orchestr8.applications.databases.objects import DATABASE_LABEL
-from orchestr8.errors import BadRequest, TooManyRequests, Unavailable
+from orchestr8.errors import BadRequest, NotFound, TooManyRequests, Unavailable
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.messages import AnyResponse, ClientSocket, SocketResponse
 from orchestr8.master.apiserver.own_routes import Call
@@ -50,7 +50,8 @@ def answer_dump(deps: ApiDeps, call: Call, namespace: str, name: str, verb: str)
         if database.engine_name == "valkey":
             raise BadRequest("only PostgreSQL and MariaDB have dumps")
         is_postgres = database.engine_name == POSTGRES
-        run_script = partial(run_in_pod, call, _ready_pod(deps, namespace, name))
+        copy = query.text("pod") if verb == "export" else ""
+        run_script = partial(run_in_pod, call, _find_server(deps, namespace, name, copy))
         if verb == "export":
             return await export_dump(run_script, client.send_data, is_postgres, is_archive)
         options = ImportOptions(is_postgres, is_directory, replace, query.values("skip"))
@@ -72,7 +73,11 @@ async def export_dump(run_script: RunScript, sink: Sink, is_postgres: bool, is_a
     return Done()
 
 
-def _ready_pod(deps: ApiDeps, namespace: str, name: str) -> Pod:
+def _find_server(deps: ApiDeps, namespace: str, name: str, copy: str) -> Pod:
+    if copy:
+        if (found := deps.store.view().get(Pod, namespace, copy)) is None:
+            raise NotFound(f"pod {copy[:80]} is gone")
+        return found
     for pod in deps.store.view().list(Pod, namespace):
         if pod.metadata.labels.get(DATABASE_LABEL) == name and pod.is_ready and not pod.metadata.deletion_timestamp:
             return pod
