@@ -90,9 +90,10 @@ export async function importDump(address, namespace, name) {
     if (result.type === "done") return void showResult(name, result, undo);
     const error = explain(result);
     const advice = [result.adminSql && adminCommand(namespace, name, result.adminSql), result.mayHaveChanged && undo];
-    fill(progress, advice);
-    if (!form.isConnected) dialog({ title: `Import into ${name}`, body: [notice("bad", error.message), advice] });
-    else throw error;
+    const remedy = remedyOf(result);
+    fill(progress, remedy && notice("bad", error.message), advice);
+    if (form.isConnected) throw remedy || error;
+    dialog({ title: `Import into ${name}`, body: [notice("bad", error.message), advice] });
   }
 
   const body = [
@@ -144,13 +145,17 @@ async function upload(address, name, file, isReplacing, place) {
 }
 
 /** @param {ApiObject} failed */
-function explain({ message, isCancelled, mayHaveChanged, hint, skip, needsReplace }) {
+function explain({ message, isCancelled, mayHaveChanged, hint }) {
   if (mayHaveChanged && isCancelled)
     return new Error("The import is cancelled, and changes nothing, unless it was just finishing.");
   if (mayHaveChanged) return new Error(`The import was interrupted, and may have changed data: ${message}`);
-  const text = `Nothing was changed: ${message}${hint ? `\nNext: ${hint}` : ""}`;
-  if (needsReplace) return fieldError("replace", `${text}. Select this to discard the present contents.`);
-  return skip ? fieldError("skip", `${text}. To import without this statement, add: ${skip}`) : new Error(text);
+  return new Error(`Nothing was changed: ${message}${hint ? `\nNext: ${hint}` : ""}`);
+}
+
+/** @param {ApiObject} failed */
+function remedyOf({ needsReplace, skip }) {
+  if (needsReplace) return fieldError("replace", "The database has contents. Select this to discard them.");
+  return skip && fieldError("skip", `To import without the statement that failed, add: ${skip}`);
 }
 
 const adminCommand = (namespace, name, sql) =>

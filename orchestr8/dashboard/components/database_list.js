@@ -48,7 +48,7 @@ export async function databaseList(page, namespace, empty) {
       { title: "State", cell: stateOf },
       textColumn("Image", imageOf),
       { title: "Claim", cell: (each) => objectLink("PersistentVolumeClaim", each.metadata.namespace, claimOf(each)) },
-      { title: "", cell: (each) => h("div", { class: "row buttons" }, buttons(each, engines)) },
+      { title: "", cell: (each) => h("div", { class: "row" }, buttons(each, engines)) },
     ],
   });
   const isDatabase = (each) =>

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 import gzip
+import itertools
 import os
 import re
 from pathlib import Path
@@ -10,7 +12,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import expect
 
-from tests.cluster.api import until
+from tests.cluster.api import ApiError, until
 from tests.cluster.dashboard.workload_pages import button, go_back, row
 from tests.cluster.data import database_images
 from tests.cluster.data.database_images import NEW_POSTGRES, OLD_POSTGRES
@@ -83,7 +85,7 @@ def test_dump_is_imported_exported_and_undone(visit, here, tmp_path: Path):
     _export(tab, "PostgreSQL's custom format", archive := tmp_path / "export.dump")
     here.shell("-c", "truncate t")
     _start_import(tab, archive)
-    expect(dialog.locator("[name=replace] + .field-error")).to_contain_text("already exists", timeout=_WORK_MS)
+    expect(dialog.locator("[name=replace] + .field-error")).to_contain_text("has contents", timeout=_WORK_MS)
     button(dialog, "Cancel").click()
 
     _start_import(tab, archive, replace=True)
@@ -96,6 +98,22 @@ def test_dump_is_imported_exported_and_undone(visit, here, tmp_path: Path):
     expect(result).to_have_count(0)
     go_back(tab, "Undo", re.compile("db"))
     assert here.shell("-Atc", "select count(*) from t") == "0"
+
+
+def test_dumps_need_the_permission_to_exec_and_obey_its_policies(cluster, people, here):
+    for who, verb in itertools.product(("viewer", "member"), ("import", "export")):
+        with pytest.raises(ApiError, match="pods/exec"):
+            people[who].get(f"/orchestr8/v1/databases/accounting/db/{verb}")
+    rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CONNECT"], "resources": ["pods/exec"]}
+    check = {"expression": "request.namespace != 'accounting'", "message": "the accounts are closed"}
+    policy = {"matchConstraints": {"resourceRules": [rule]}, "validations": [check]}
+    binding = {"policyName": "closed", "validationActions": ["Deny"]}
+    group = "/apis/admissionregistration.k8s.io/v1/validatingadmission"
+    with contextlib.ExitStack() as cleanup:
+        for path, spec in ((f"{group}policies", policy), (f"{group}policybindings", binding)):
+            cluster.api.request("POST", path, {"metadata": {"name": "closed"}, "spec": spec})
+            cleanup.callback(cluster.api.request, "DELETE", f"{path}/closed")
+        assert "the accounts are closed" in here.run("database", "export", "db", check=False)
 
 
 @pytest.mark.parametrize("interruption", ["cancel", "close the tab"])
