@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import expect
 
-from tests.cluster.api import ApiError, until
+from tests.cluster.api import Refused, until
 from tests.cluster.dashboard.workload_pages import button, go_back, row
 from tests.cluster.data import database_images
 from tests.cluster.data.database_images import NEW_POSTGRES, OLD_POSTGRES
@@ -102,7 +102,7 @@ def test_dump_is_imported_exported_and_undone(visit, here, tmp_path: Path):
 
 def test_dumps_need_the_permission_to_exec_and_obey_its_policies(cluster, people, here):
     for who, verb in itertools.product(("viewer", "member"), ("import", "export")):
-        with pytest.raises(ApiError, match="pods/exec"):
+        with pytest.raises(Refused, match="pods/exec"):
             people[who].get(f"/orchestr8/v1/databases/accounting/db/{verb}")
     rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CONNECT"], "resources": ["pods/exec"]}
     check = {"expression": "request.namespace != 'accounting'", "message": "the accounts are closed"}
