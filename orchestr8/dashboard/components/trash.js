@@ -77,7 +77,7 @@ function purge({ node, entry, export: nfs, isPinned, sizeBytes }, refresh) {
     : "It has no backup.";
   const what = `the ${origin.reason} data of ${ownerOf(origin)} (${bytes(sizeBytes)})`;
   const body = [
-    notice("bad", `This permanently deletes ${what}${isPinned ? ", with its snapshots" : ""}.\n${backup}`),
+    notice("bad", `This permanently erases ${what}${isPinned ? ", with its snapshots" : ""}.\n${backup}`),
     typed.field,
   ];
   const run = async () => {

@@ -143,6 +143,8 @@ def test_checklist_leads_to_backups_a_saved_key_certificates_and_alerts(
     expect(missing).to_have_text(["Alerts"])
     expect(member.get_by_role("region", name=_CHECKLIST)).to_have_count(0)
 
+    other = visit("admin", "apps").page.get_by_role("region", name=_CHECKLIST)
+    expect(other).to_be_visible()
     checklist.get_by_role("link", name="Set up alerts").click()
     button(tab.page, "Add a webhook").click()
     dialog = tab.page.get_by_role("dialog")
@@ -151,9 +153,7 @@ def test_checklist_leads_to_backups_a_saved_key_certificates_and_alerts(
     try:
         button(dialog, "Add").click()
         expect(dialog).to_have_count(0)
-        with tab.page.expect_response(re.compile("/v1/notifications")), tab.page.expect_response(f"**{_TARGET}"):
-            tab.go("apps")
-        expect(checklist).to_have_count(0)
+        expect(other).to_have_count(0)
     finally:
         cluster.cli("notify", "remove", "checklist", "-n", "kube-system", check=False)
 

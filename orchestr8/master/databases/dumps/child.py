@@ -45,7 +45,7 @@ class Title(msgspec.Struct, frozen=True, tag=True):
     words: str
 
 
-class Outcome(msgspec.Struct, frozen=True, tag=True):
+class FilterOutcome(msgspec.Struct, frozen=True, tag=True):
     """The last report. Leaving out the statements that begin with ``skip`` avoids the ``error``."""
 
     error: str = ""
@@ -54,7 +54,7 @@ class Outcome(msgspec.Struct, frozen=True, tag=True):
     warnings: tuple[str, ...] = ()
 
 
-Report = Title | Outcome
+Report = Title | FilterOutcome
 
 
 def _report(report: Report) -> None:
@@ -70,13 +70,13 @@ def _encodable(value: Any) -> Any:
     return tuple(map(_encodable, value)) if isinstance(value, tuple) else value
 
 
-def _decompress(request: Decompression) -> Outcome:
+def _decompress(request: Decompression) -> FilterOutcome:
     with decompressing(request.compression, sys.stdin.buffer) as file:
         sys.stdout.buffer.writelines(iter(partial(file.read, CHUNK_BYTES), b""))
-    return Outcome()
+    return FilterOutcome()
 
 
-def _translate(request: Translation) -> Outcome:
+def _translate(request: Translation) -> FilterOutcome:
     dump: Iterator[bytes] = iter(partial(sys.stdin.buffer.read, CHUNK_BYTES), b"")
     translator = (
         MariadbTranslator(dump, skipped=request.skipped)
@@ -85,7 +85,7 @@ def _translate(request: Translation) -> Outcome:
     )
     translator.on_title = lambda line, words: _report(Title(line, words))
     sys.stdout.buffer.writelines(translator.translate())
-    return Outcome(script_arguments=tuple(translator.script_arguments()), warnings=tuple(translator.warnings()))
+    return FilterOutcome(script_arguments=tuple(translator.script_arguments()), warnings=tuple(translator.warnings()))
 
 
 def main() -> None:
@@ -94,11 +94,11 @@ def main() -> None:
     try:
         outcome = _translate(request) if isinstance(request, Translation) else _decompress(request)
     except UnusableStatement as error:
-        outcome = Outcome(error.message, error.title)
+        outcome = FilterOutcome(error.message, error.title)
     except (BadRequest, EOFError, OSError, lzma.LZMAError, zlib.error) as error:
-        outcome = Outcome(str(error))
+        outcome = FilterOutcome(str(error))
     except MemoryError:
-        outcome = Outcome(TOO_LARGE)
+        outcome = FilterOutcome(TOO_LARGE)
     _report(outcome)
 
 

@@ -16,7 +16,7 @@ from orchestr8 import limits
 from orchestr8.applications.databases.dumps.translation import UnusableStatement
 from orchestr8.errors import Unavailable
 from orchestr8.master.databases.dumps import child
-from orchestr8.master.databases.dumps.child import Decompression, Outcome, Report, Title, Translation
+from orchestr8.master.databases.dumps.child import Decompression, FilterOutcome, Report, Title, Translation
 from orchestr8.master.databases.dumps.streams import Sink, Source, run_beside
 from orchestr8.util.async_programs import open_program
 from orchestr8.util.limited_programs import with_memory_limit
@@ -27,9 +27,9 @@ _REPORTS = msgspec.json.Decoder(Report)
 
 async def run_filter(
     request: Translation | Decompression, source: Source, sink: Sink, on_title: Callable[[Title], None] | None = None
-) -> Outcome:
+) -> FilterOutcome:
     """Raises UnusableStatement if the child refuses the dump, and the errors of ``source``."""
-    outcome, pending = Outcome(child.TOO_LARGE), bytearray()  # only the kernel ends the child without a report
+    outcome, pending = FilterOutcome(child.TOO_LARGE), bytearray()  # only the kernel ends the child without a report
 
     def read_reports(chunk: bytes) -> None:
         nonlocal outcome
@@ -39,9 +39,9 @@ async def run_filter(
             try:
                 report = _REPORTS.decode(line)
             except (msgspec.DecodeError, UnicodeDecodeError):
-                outcome = Outcome(f"it could not be read: {line[:200].decode(errors='replace')}")  # a traceback
+                outcome = FilterOutcome(f"it could not be read: {line[:200].decode(errors='replace')}")  # a traceback
                 continue
-            if isinstance(report, Outcome):
+            if isinstance(report, FilterOutcome):
                 outcome = report
             elif on_title is not None:
                 on_title(report)

@@ -32,7 +32,7 @@ _DATA_ENTRY = re.compile(r"^(\d{1,10}); \d+ \d+ (TABLE DATA|BLOBS|LARGE OBJECTS)
 _TITLE_CHARS = 200
 
 
-class ImportOptions(NamedTuple):
+class DumpOptions(NamedTuple):
     """``skipped`` has the first words of statements to leave out."""
 
     is_postgres: bool
@@ -50,7 +50,7 @@ class DumpClient(Protocol):
 
 
 class DumpImport:
-    def __init__(self, options: ImportOptions, client: DumpClient, run_script: RunScript) -> None:
+    def __init__(self, options: DumpOptions, client: DumpClient, run_script: RunScript) -> None:
         self._options, self._client, self._run_script = options, client, run_script
         self._titles: dict[int, str] = {}  # of the statements that the user could skip, by line
         self._has_begun = False

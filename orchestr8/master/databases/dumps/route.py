@@ -24,7 +24,7 @@ from orchestr8.master.apiserver.messages import AnyResponse, ClientSocket, Socke
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.verbs.streams.pods import choose_subprotocol
 from orchestr8.master.databases.dumps.connection import DumpConnection
-from orchestr8.master.databases.dumps.importing import DumpImport, ImportOptions
+from orchestr8.master.databases.dumps.importing import DumpImport, DumpOptions
 from orchestr8.master.databases.dumps.pod_scripts import PROTOCOL, run_in_pod
 from orchestr8.master.databases.dumps.streams import RunScript, Sink, no_input
 from orchestr8.master.databases.lookup import find_database
@@ -54,7 +54,7 @@ def answer_dump(deps: ApiDeps, call: Call, namespace: str, name: str, verb: str)
         run_script = partial(run_in_pod, call, _find_server(deps, namespace, name, copy))
         if verb == "export":
             return await export_dump(run_script, client.send_data, is_postgres, is_archive)
-        options = ImportOptions(is_postgres, is_directory, replace, query.values("skip"))
+        options = DumpOptions(is_postgres, is_directory, replace, query.values("skip"))
         with _import_slot(namespace):
             return await DumpImport(options, client, run_script).run(
                 partial(take_restore_point, deps, deployment, database)

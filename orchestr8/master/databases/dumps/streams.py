@@ -18,7 +18,7 @@ _ERROR_CHARS, _OUTPUT_BYTES, _START_BYTES = 1_000, 32 << 20, 8
 
 class ScriptFailed(BadRequest):
     def __init__(self, status: int, log: str) -> None:
-        log = log.partition("Error: read unixpacket")[0]  # podman complains if a script leaves input unread
+        log = re.split("Error: (?:read|write) unixpacket", log)[0]  # podman complains if a script leaves input unread
         first = re.search(r"^(psql:\S* )?ERROR\b", log, re.MULTILINE)
         text = log[first.start() if first else 0 :].replace("psql:<stdin>:", "line ").strip()[:_ERROR_CHARS]
         super().__init__(text or f"the client exited with code {status}")

@@ -26,7 +26,7 @@ from orchestr8.applications.databases.engines import ENGINES
 from orchestr8.cli.applications.databases import dumps
 from orchestr8.master.apiserver.messages import ClientGone
 from orchestr8.master.databases.dumps.connection import DumpConnection
-from orchestr8.master.databases.dumps.importing import DumpImport, ImportOptions
+from orchestr8.master.databases.dumps.importing import DumpImport, DumpOptions
 from orchestr8.master.databases.dumps.route import export_dump
 from orchestr8.master.databases.dumps.streams import ScriptFailed, Sink, Source, discard, run_beside
 from orchestr8.util.async_programs import open_program
@@ -129,7 +129,7 @@ class Server(dumps.DumpTransfer):
         async def transfer(client: DumpConnection) -> Done | Failed:
             if verb == "export":
                 return await export_dump(self._run_script, client.send_data, self.is_postgres, query["archive"])
-            options = ImportOptions(self.is_postgres, query["directory"], query["replace"], tuple(query["skip"]))
+            options = DumpOptions(self.is_postgres, query["directory"], query["replace"], tuple(query["skip"]))
             return await DumpImport(options, client, self._run_script).run(take_restore_point)
 
         return _Master(transfer)
