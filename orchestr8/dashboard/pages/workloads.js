@@ -19,7 +19,7 @@ import {
   WORKLOAD_KINDS,
   workloadState,
 } from "../components/workload_state.js";
-import { action, fill, go, h, href, notice, path, table } from "../lib/ui.js";
+import { action, fill, go, h, href, may, notice, path, table } from "../lib/ui.js";
 
 /** Returns whether another workload owns this one, as a Deployment owns its ReplicaSets. */
 const isPart = (workload) => WORKLOAD_KINDS.includes(controllerOf(workload)?.kind);
@@ -38,10 +38,11 @@ export default async function (page) {
   const { namespace } = page;
   page.title("Workloads");
   page.command(`orchestr8 get deployments,statefulsets,daemonsets,cronjobs,jobs ${scopeOption(namespace)}`);
-  page.actions(deployButton(namespace || "default"));
+  page.actions(action("Deploy", { need: toDeploy(namespace), run: () => go(href("deploy")), primary: true }));
+  const mayDeploy = await may(toDeploy(namespace));
   const list = table({
     label: "Workloads",
-    empty: "There are no workloads yet.",
+    empty: ["There are no workloads yet. ", mayDeploy && h("a", { href: href("deploy") }, "Deploy an application")],
     compact: true,
     columns: [
       ...nameColumns(namespace),
@@ -79,7 +80,6 @@ export default async function (page) {
   return [refusal, list];
 }
 
-function deployButton(namespace) {
-  const need = { verb: "create", kind: "Deployment", namespace };
-  return action("Deploy", { need, run: () => go(href("deploy")), primary: true });
+function toDeploy(namespace) {
+  return { verb: "create", kind: "Deployment", namespace: namespace || "default" };
 }

@@ -87,7 +87,8 @@ def test_edit_form_keeps_text_across_conflicts_and_logins(shop, visit, people):
 
     viewer = visit("viewer", "edit/shop/deployment/edited").page
     expect(viewer.get_by_label("YAML")).not_to_be_editable()
-    expect(viewer.get_by_role("button", name="Review")).to_have_attribute("title", re.compile("update deployments"))
+    expect(viewer.locator("main .notice")).to_contain_text("permission to update deployments")
+    expect(viewer.get_by_role("button", name="Review")).to_have_count(0)
     shop.delete("Deployment", "edited")
 
 

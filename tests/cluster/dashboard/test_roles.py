@@ -176,6 +176,7 @@ def test_application_is_found_by_name_and_its_review_shows_the_pods(cluster, vis
             (WEB, WEB2, "1 pod would be replaced"),
             ("port: 8080", "port: 8081", "1 pod would be replaced"),
             ("spec:\n", "spec:\n  volumes: [{path: /data}]\n", "1 pod would be replaced"),
+            (f"image: {WEB}", "git: {url: 'https://git.test/notes.git'}", "1 application would be released again"),
             ("metadata:\n", "metadata:\n  labels: {team: a}\n", "No pod would be affected"),
         ):
             assert old in text
