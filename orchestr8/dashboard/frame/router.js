@@ -3,7 +3,7 @@
 
 import { here, path, setQuery } from "../lib/addresses.js";
 import { ApiError } from "../lib/api.js";
-import { connectionState, isPaused, watchConnection } from "../lib/connection.js";
+import { connectionState, isOutOfContact, isPaused, watchConnection } from "../lib/connection.js";
 import { clean, fill, h } from "../lib/dom.js";
 import { follow, followProblems } from "../lib/live.js";
 import { missingPermission, permissionFor } from "../lib/permissions.js";
@@ -24,8 +24,15 @@ watchConnection(({ name }) => {
   wasLost = name === "reconnecting" || (wasLost && name !== "live");
 });
 
-// Leaving a page aborts its pending requests, which is not an error.
-addEventListener("unhandledrejection", (event) => event.reason?.name === "AbortError" && event.preventDefault());
+addEventListener("unhandledrejection", (event) => {
+  // Leaving a page aborts its pending requests, which is not an error.
+  if (event.reason?.name === "AbortError") event.preventDefault();
+  // A part that the page did not wait for could not be loaded. The frame already reports the reason.
+  if (event.reason instanceof TypeError && /\bmodule\b/.test(event.reason.message) && isOutOfContact()) {
+    event.preventDefault();
+    unanswered = shown.signal;
+  }
+});
 
 export async function showPage(namespace, { takeFocus }) {
   shown.abort();
