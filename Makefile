@@ -132,7 +132,7 @@ bench-release: venv packages install-packages .tmp/pinned-libraries
 
 bench-ui: venv
 	@.ci/packages chromium fonts-dejavu-core
-	$(BIN)/python -m tests.bench.dashboard $(if $(QUICK),--quick)
+	$(BIN)/python -m tests.bench.dashboard $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY))
 
 screenshots: venv packages .tmp/fonts
 	@.ci/packages chromium fonts-dejavu-core

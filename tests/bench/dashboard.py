@@ -1,12 +1,14 @@
 """Measure the dashboard's cost to a browser and a master: ``python -m tests.bench.dashboard [--quick]``.
 
 Runs one real master on 127.0.0.1 with 5,000 running pods on 50 hollow nodes, and Chromium on the same machine. Each
-visit uses a new profile with an empty cache and logs in with a login link.
+visit uses a new profile with an empty cache and logs in with a login link. A second master has 100 applications in one
+namespace, and every page and every tab of an application is measured with them.
 """
 
 from __future__ import annotations
 
 import argparse
+import re
 import sys
 import time
 from contextlib import closing
@@ -15,6 +17,7 @@ from pathlib import Path
 
 from playwright.sync_api import Browser
 
+from orchestr8.applications.objects import APPLICATION_LABEL
 from orchestr8.cli.transport.http import MERGE, ApiClient
 from orchestr8.client import access
 from tests.bench import machine
@@ -26,6 +29,9 @@ from tests.cluster.api import is_ready, until
 from tests.cluster.dashboard.browser import Tab, chromium, new_profile
 from tests.cluster.dashboard.lone_master import LoneMaster, lone_master
 from tests.cluster.dashboard.people import login_link
+from tests.cluster.dashboard.workload_pages import ingress
+from tests.cluster.manifests import service
+from tests.cluster.space import Space
 
 _PODS_PER_NODE = 100
 _RECORD = """
@@ -36,7 +42,12 @@ window.when = (holds) => new Promise((done) => new MutationObserver((_, observer
   if (holds()) observer.disconnect(), requestAnimationFrame(() => done(Date.now()));
 }).observe(document, { childList: true, subtree: true }));
 window.drawn = when(() => document.querySelector("main h1")).then((time) => time - performance.timeOrigin);
+window.complete = when(() => document.querySelector("main h1") && !document.querySelector("[role=tabpanel]:empty")
+  && !document.querySelector("main").textContent.includes("Loading…")).then((time) => time - performance.timeOrigin);
 """
+_APPLICATIONS = "/apis/ops.orchestr8.io/v1/namespaces/default/applications"
+_PAGE_LIST = machine.ROOT / "orchestr8/dashboard/frame/pages.js"
+_REQUESTS = "performance.getEntriesByType('resource').map((each) => new URL(each.name).pathname)"
 _BYTES = "performance.getEntries().reduce((sum, each) => sum + (each.transferSize ?? 0), 0)"
 _numbers = count()
 
@@ -60,6 +71,55 @@ def measure(nodes: int, browsers: int, rounds: int, seconds: float) -> list[Figu
                 added = _processor_percent(master, seconds, changes) - without
                 figures.append(Figure(name, "% of a core", [added], 10, beside=[Series("without browsers", [without])]))
     return figures
+
+
+def measure_applications(applications: int, rounds: int) -> list[Figure]:
+    """Return the time until each page has its content, worst first."""
+    with (
+        lone_master() as master,
+        simulated_nodes("hollow", master.directory / "data/pki", 3, master.rpc_address) as hollow,
+    ):
+        until("all nodes have registered", hollow.count_settled, holds=lambda settled: settled == 3)
+        _create_applications(master, applications)
+        with chromium() as browser:
+            first = _visit(master, browser, "apps/default/app-0").page
+            tabs = [f"apps/default/app-0?tab={each.lower()}" for each in first.get_by_role("tab").all_inner_texts()]
+            first.context.close()
+            # The pages without a key of their own need an object.
+            names = re.findall(r'page\("([\w-]+)", "[^"]*", "', _PAGE_LIST.read_text())
+            pages = [*(f"{each}?namespace=default" for each in names), "workloads/default/deployment/app-0", *tabs]
+            figures = [_page_figure(master, browser, each, rounds, applications) for each in pages]
+    return sorted(figures, key=lambda each: -each.judged_value)
+
+
+def _page_figure(master: LoneMaster, browser: Browser, name: str, rounds: int, applications: int) -> Figure:
+    times, details = [], {}
+    for _ in range(rounds):
+        page = _visit(master, browser, name).page
+        times.append(page.evaluate("Promise.race([complete, new Promise((done) => setTimeout(done, 30000, 30000))])"))
+        paths = page.evaluate(_REQUESTS)
+        files = sum(each.endswith((".js", ".css", ".svg")) for each in paths)
+        details = {"files": files, "API requests": len(paths) - files, "KB": round(page.evaluate(_BYTES) / 1000)}
+        page.context.close()
+    title = f"page {name.removesuffix('?namespace=default')}, {applications} applications"
+    return Figure(title, "ms", times, 1_000, details=details)
+
+
+def _create_applications(master: LoneMaster, count: int) -> None:
+    """Create labelled objects, which the leader adopts. Hollow nodes cannot inspect an image for a release."""
+    here = Space(master.api(), "default")
+    for name in (f"app-{number}" for number in range(count)):
+        workload = deployment(name, 1)
+        workload["spec"]["template"]["spec"]["containers"][0]["name"] = name
+        for each in (workload, service(name), ingress(name, f"{name}.example.org")):
+            each["metadata"]["labels"] = {APPLICATION_LABEL: name}
+            here.create_with_retry(each)
+
+    def count_ready() -> tuple[int, int]:
+        served = sum("urls" in each.get("status", {}) for each in here.api.items(_APPLICATIONS))
+        return served, sum(map(is_ready, here.api.items(PODS)))
+
+    until("every application runs", count_ready, holds=lambda found: min(found) >= count, seconds=300, step=1)
 
 
 def _first_page(master: LoneMaster, browser: Browser, rounds: int, pods: str) -> list[Figure]:
@@ -151,9 +211,16 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.bench.dashboard", description=__doc__)
     parser.add_argument("--output", type=Path, default=machine.ROOT / ".tmp" / "bench-ui.json")
     parser.add_argument("--quick", action="store_true", help="300 pods and 2 browsers: to see that all of it works")
+    parser.add_argument("--only", choices=("dashboard", "applications"), help="run one part")
     options = parser.parse_args()
-    run = Run("tests.bench.dashboard", ["dashboard"])
-    run.part("dashboard", lambda: measure(3, 2, 1, 2) if options.quick else measure(50, 20, 5, 20))
+    parts = {
+        "dashboard": lambda: measure(3, 2, 1, 2) if options.quick else measure(50, 20, 5, 20),
+        "applications": lambda: measure_applications(100, 1 if options.quick else 5),
+    }
+    names = [options.only] if options.only else list(parts)
+    run = Run("tests.bench.dashboard", names)
+    for name in names:
+        run.part(name, parts[name])
     return run.finish(options.output)
 
 
