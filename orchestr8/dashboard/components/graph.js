@@ -15,6 +15,11 @@ export const sum = (values) => values.reduce((total, value) => total + value, 0)
 export const mean = (values) => sum(values) / values.length;
 export const timeFormat = (minutes) => (minutes > 720 ? DAY_AND_CLOCK : CLOCK);
 
+export function latency(seconds) {
+  if (seconds === null || seconds === undefined) return "unknown";
+  return seconds >= 1 ? `${Number(seconds.toFixed(1))} s` : `${Number((1000 * seconds).toPrecision(2))} ms`;
+}
+
 /** Returns a button for each of RANGES. `choose` gets the minutes. */
 export function rangeButtons(minutes, choose) {
   const buttons = Object.entries(RANGES).map(([value, text]) => {

@@ -1,6 +1,7 @@
 // Draws the requests, errors and latency of each site that leads to a workload.
 
 import { api, fill, h, isPaused, section } from "../lib/ui.js";
+import { latency } from "./graph.js";
 import { usageGraphs } from "./usage_graph.js";
 
 const REFRESH_MS = 20_000;
@@ -15,11 +16,6 @@ const UNLIMITED = { requests: null, errors: null, p95Seconds: null };
 
 function perMinute(count) {
   return count === null || count === undefined ? "unknown" : `${COUNT.format(count)}/min`;
-}
-
-export function latency(seconds) {
-  if (seconds === null || seconds === undefined) return "unknown";
-  return seconds >= 1 ? `${COUNT.format(seconds)} s` : `${Number((1000 * seconds).toPrecision(2))} ms`;
 }
 
 const siteName = ({ host, services }) => `${host === "*" ? "Any host" : host} (Service ${services.join(", ")})`;

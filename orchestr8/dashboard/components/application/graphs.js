@@ -2,8 +2,7 @@
 
 import { errorText } from "../../lib/error_text.js";
 import { api, bytes, empty, fill, h, may, notice, now } from "../../lib/ui.js";
-import { asTable, graph, known, mean, RANGES, rangeButtons, TABLE_ROWS, timeFormat } from "../graph.js";
-import { latency } from "../site_traffic.js";
+import { asTable, graph, known, latency, mean, RANGES, rangeButtons, TABLE_ROWS, timeFormat } from "../graph.js";
 
 const REFRESH_SECONDS = 20; // each request contacts the nodes
 const STEP_MINUTES = { 60: 1, 360: 5, 1440: 15 };

@@ -81,7 +81,7 @@ function dataFacts(app, volumes) {
     return h("p", { class: "muted" }, `${name} has no volume and no database, so the cluster keeps no data for it.`);
   const backups = h("a", { href: href("apps", namespace, name, { tab: "backups" }) }, "Show the backups");
   return facts([
-    ["At risk", atRisk && [atRiskOf(app), muted(" would be lost with its nodes now")]],
+    ["At risk", atRisk && [atRiskOf(app), muted(" if its nodes are lost now")]],
     ["Last backup", h("div", { class: "row" }, h("span", lastBackupOf(app)), backups)],
     notBackedUp(app),
     ["Disk", volumes?.length > 0 && diskUse(volumes)],
