@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import json
 import re
 from contextlib import contextmanager
@@ -56,7 +57,8 @@ def _graph(tab, title):
 
 def _send(cluster, namespace, host, count, method="GET", path="/"):
     """Send requests through each proxy in turn, and return their statuses."""
-    trust = cluster.cli("certificate", "ingress-ca", host, "-n", namespace)
+    read_ca = functools.partial(cluster.cli, "certificate", "ingress-ca", host, "-n", namespace, check=False)
+    trust = until(f"{host} has a certificate", read_ca, holds=lambda text: "BEGIN CERTIFICATE" in text, seconds=120)
     with entered(cluster.lab.segment):
         proxies = [cluster.workers[number % len(cluster.workers)].ip for number in range(count)]
         return {ask(each, host, path, trust=trust, method=method)[0] for each in proxies}

@@ -75,7 +75,7 @@ def test_logs_of_a_workload_are_followed_searched_and_outlive_their_pods(shop, v
     expect(lines).to_have_text([re.compile("goodbye")])
 
     tab.go("logs/default")
-    expect(page.get_by_role("log")).to_contain_text(re.compile("cannot get.*pods/log"))
+    expect(page.get_by_role("log")).to_contain_text("You do not have permission to get pods/log in namespace default.")
     for who in ("viewer", "admin"):
         tab = visit(who, "logs/shop?match=crash&previous=true")
         tab.page.get_by_label("With labels").fill("app=logs-crash")
