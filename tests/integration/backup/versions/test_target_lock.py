@@ -110,7 +110,7 @@ async def test_the_period_is_kept_until_it_is_changed_or_turned_off(minio, tmp_p
         assert (await leader.set_target(days))["lock"]["days"] == expected and leader.default_days() == default
         await leader.until(lambda lock: lock.renewed_at and lock.renewed_at >= lock.set_at)
         assert not leader.problems()
-    assert "NOT locked" in leader.shown() and "--lock off" in leader.shown()
+    assert "NOT locked" in leader.shown() and "the lock was turned off" in leader.shown()
 
 
 async def test_a_shared_bucket_is_locked_only_on_request(minio, tmp_path, nursery):
