@@ -42,7 +42,7 @@ class BackupHealth(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """``last`` is the newest backup in the current target. ``error`` explains FAILED and UNVERIFIED.
 
     The target has every write before ``saved_until``. A continuous backup saves a change within ``interval_seconds``.
-    A PENDING volume gets its first backup at ``first_due_at``.
+    A PENDING volume gets its first backup at ``first_due_at``, which is unknown while the target is unreachable.
     """
 
     state: str
@@ -91,7 +91,9 @@ def backup_health(view: View, volume: PersistentVolume, now: dt.datetime) -> Bac
         error=error,
         saved_until=until,
         interval_seconds=round(interval.total_seconds()) if interval else None,
-        first_due_at=next_backup_at(view, target, volume, claim, now) if state == PENDING else None,
+        first_due_at=next_backup_at(view, target, volume, claim, now)
+        if state == PENDING and not read_outage(view)
+        else None,
     )
 
 

@@ -72,9 +72,9 @@ def test_volume_is_backed_up_restored_and_recovered_from_the_trash(cluster, visi
         cluster.cli("backup", "target", "set", garage.address, "--secret=keys", "-n", here.name)
         try:
             _back_up_and_restore(cluster, here, tab)
-            expect(button(visit("viewer", PAGE).page, "Restore")).to_have_attribute(
-                "title", re.compile("administrator")
-            )
+            viewer = visit("viewer", PAGE).page
+            expect(viewer.locator('button[data-denied*="administrator"]', has_text="Restore")).to_be_attached()
+            expect(button(viewer, "Restore")).to_have_count(0)
             tab.go("problems")
             expect(tiles).to_contain_text(re.compile("Volume backups[1-9]"))
             until(

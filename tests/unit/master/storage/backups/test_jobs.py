@@ -24,6 +24,7 @@ from orchestr8.api.meta import ObjectMeta, ObjectReference, with_metadata
 from orchestr8.api.pods.pod import Pod, PodCondition
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.backup_policy import COMMAND, CONTAINER, ENABLED, RETENTION, SCHEDULE
+from orchestr8.api.storage.backup_status import PERIOD_SECONDS
 from orchestr8.api.storage.layout import RESTIC_FEATURE
 from orchestr8.api.storage.nas import NFS_FEATURE, NFS_PROVISIONER, NfsExport
 from orchestr8.api.storage.trash_entry import origin_of
@@ -36,8 +37,15 @@ from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.leader_tasks import JOB_SOURCES
 from orchestr8.master.operations import runner
 from orchestr8.master.storage.health.backups import describe_backup
-from orchestr8.master.volume_rules.backup_target import TARGET_FIELD, TARGET_KEY, BackupTarget
+from orchestr8.master.volume_rules.backup_target import (
+    TARGET_FIELD,
+    TARGET_KEY,
+    BackupTarget,
+    TargetOutage,
+    outage_writes,
+)
 from orchestr8.master.volume_rules.volume_backups import BackupHealth, backup_health
+from orchestr8.store.command import Txn
 from tests.support import velero
 from tests.support.apiserver.local_api import Api
 from tests.support.operations import lead, running_requests
@@ -333,17 +341,29 @@ async def test_lost_connection_does_not_count_against_the_backup(world: World, a
     assert await world.lead(2 * MINUTE) == ["verify"]
 
 
-async def test_backup_to_an_earlier_target_does_not_count(world: World, autojump_clock: MockClock) -> None:
+async def test_unreachable_target_promises_no_backup(world: World, autojump_clock: MockClock) -> None:
     world.add("data")
     await world.lead(3 * MINUTE)
+    world.add("new")
+    outage = TargetOutage(world.deps.clock.now(), "connection refused")
+    await world.store.propose(Txn("outage", *outage_writes(world.store.view(), outage)))
+    assert world.health().state == "TargetUnreachable"
+    assert world.health("new") == BackupHealth(state="Pending")
+
+
+async def test_backup_to_an_earlier_target_does_not_count(world: World, autojump_clock: MockClock) -> None:
+    world.add("data")
+    created = world.deps.clock.now() - dt.timedelta(hours=1)
+    pending = BackupHealth(state="Pending", first_due_at=created + dt.timedelta(seconds=PERIOD_SECONDS))
+    await world.lead(3 * MINUTE)
     world.set_target("file:///two")
-    assert world.health() == BackupHealth(state="Pending")
+    assert world.health() == pending
     world.seconds = 10 * MINUTE
     async with trio.open_nursery() as nursery:
         nursery.start_soon(world.ask, "POST", "data")
         await trio.sleep(MINUTE)
         world.set_target("file:///three")
-    assert world.health() == BackupHealth(state="Pending")
+    assert world.health() == pending
     await world.lead(2 * MINUTE)
     assert world.params("backup.create")[0]["repository"]["address"] == "file:///three"
 
