@@ -40,10 +40,14 @@ class _Fields(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_de
 
 
 class UploadSource(_Fields, frozen=True):
-    """The absolute ``directory`` on the user's computer, and its git remote with the path in it."""
+    """The absolute ``directory`` on the user's computer, and its git remote with the path in it.
+
+    A Compose file from the dashboard has neither. ``pasted`` names the Secret that holds it.
+    """
 
     directory: str = ""
     repository: str = ""
+    pasted: str = ""
 
 
 class GitSource(_Fields, frozen=True):
@@ -85,6 +89,10 @@ class ApplicationSource(_Fields, frozen=True):
     git: GitSource | None = None
     build: BuildOptions | None = None
     compose: ComposeOptions | None = None
+
+    @property
+    def pasted(self) -> str:
+        return self.upload.pasted if self.upload and self.compose else ""
 
 
 class VolumeSpec(_Fields, frozen=True):

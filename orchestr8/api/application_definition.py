@@ -18,6 +18,7 @@ _DESCRIPTIONS = {
     "spec.source.git": "A branch whose commits are built and released.",
     "spec.source.git.secret": "The Secret with git's credentials.",
     "spec.source.upload": "The directory that `orchestr8 deploy` has uploaded. Only that command sets it.",
+    "spec.source.upload.pasted": "The Secret with a Compose file that was pasted into the dashboard.",
     "spec.source.build": "How to build the image.",
     "spec.source.build.argsSecret": "A Secret whose keys are the build arguments.",
     "spec.source.build.secrets": "Build secrets. For a branch, write id=NAME,secret=SECRET,key=KEY.",

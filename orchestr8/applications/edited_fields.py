@@ -16,6 +16,7 @@ from orchestr8.applications.objects import normalize_host
 
 FieldPath = tuple[str, ...]  # JSON names and the keys of list items; it includes everything below it
 WHOLE_SPEC: FieldPath = ()
+_MAPS = ("env", "databases")
 _ORDER = "\0"  # the key that stands for the order of a list
 
 
@@ -55,6 +56,8 @@ def with_fields(live: ApplicationSpec, written: ApplicationSpec, fields: Collect
 def _changed(path: FieldPath, old: Any, new: Any) -> Iterator[FieldPath]:
     if old == new:
         return
+    if new is None and len(path) == 1 and (isinstance(old, tuple | list) or path[0] in _MAPS):
+        new = type(old)()  # removing the last item must not remove those that another user has added since
     if not (isinstance(new, dict) or (isinstance(new, tuple | list) and path[-1] != "command")):
         yield path
         return

@@ -71,7 +71,7 @@ def main_host(change: HostChange, live: Document | None) -> str:
 def updated_ingress(new: Document, live: Document | None, change: HostChange) -> Document:
     """Return the Ingress after the change. ``new`` is the one that would be generated for ``main_host``."""
     result = copy.deepcopy(new if live is None else live if ingress_hosts(live) else live | {"spec": new["spec"]})
-    return _with_hosts(result, ingress_hosts(new)[0], change)
+    return with_hosts(result, ingress_hosts(new)[0], change)
 
 
 def reverted_ingress(live: Document, previous: Document, change: HostChange) -> Document | None:
@@ -81,7 +81,7 @@ def reverted_ingress(live: Document, previous: Document, change: HostChange) -> 
         return ingress["spec"], redirected_hosts(ingress)
 
     if ingress_hosts(previous) and routes(live) != routes(previous):
-        planned = _with_hosts(copy.deepcopy(previous), main_host(change, previous), change)
+        planned = with_hosts(copy.deepcopy(previous), main_host(change, previous), change)
         if routes(live) != routes(planned):
             return live if routes(planned) == routes(previous) else None
     result = copy.deepcopy(live | {"spec": previous["spec"]})
@@ -121,7 +121,7 @@ def _replaces_main(change: HostChange, before: list[str]) -> bool:
     return bool(change.main) and change.main not in before and before[0] not in change.served
 
 
-def _with_hosts(result: Document, main: str, change: HostChange) -> Document:
+def with_hosts(result: Document, main: str, change: HostChange) -> Document:
     spec, before = result["spec"], ingress_hosts(result)
     if _replaces_main(change, before):
         _rename(spec, before[0], main)

@@ -151,6 +151,10 @@ class DeployOptions(
     edit: SpecEdit | None = None
 
     @property
+    def removes_site(self) -> bool:
+        return self.edit is not None and ("Ingress", self.name) in self.edit.removed_objects
+
+    @property
     def hidden_env(self) -> dict[str, str]:
         """Return the variables of ``env`` whose values viewers must not see."""
         public = (self.edit and self.edit.public_env) or {}
@@ -185,15 +189,15 @@ def check_application(app: DeployOptions) -> None:
         *_host_checks(app),
         ("memory", app.memory, _limit_problem(app.memory, "6Mi", "1Pi", "512Mi or 2Gi")),
         ("cpu", app.cpu, _limit_problem(app.cpu, "0.01", "1000", "0.5 or 2")),
-        *((f"env[{name}]", name, _variable_problem(name, value)) for name, value in app.env.items()),
+        *((f"env[{name}]", name, variable_problem(name, value)) for name, value in app.env.items()),
         *(
-            (f"{field}[{name}]", name, syntax.data_key(name) or _variable_problem(name, value))
+            (f"{field}[{name}]", name, syntax.data_key(name) or variable_problem(name, value))
             for field, values in (("envFile", app.env_file or {}), ("secretEnv", app.secret_env))
             for name, value in values.items()
         ),
         *(("envSecrets", name, syntax.subdomain(name)) for name in app.env_secrets),
         *(("databases", name, syntax.label_1035(name)) for name in app.databases.values()),
-        *(("databases", name, _variable_problem(name, "")) for name in app.databases),
+        *(("databases", name, variable_problem(name, "")) for name in app.databases),
         *(("databases", name, "this variable is also set directly") for name in app.databases.keys() & app.env.keys()),
     ]
     if app.health_path and (syntax.word(app.health_path) or not app.health_path.startswith("/")):
@@ -317,7 +321,7 @@ def https_ingress(service: str, namespace: str, host: str, port: int | str, labe
     }
 
 
-def _variable_problem(name: str, value: str) -> str:
+def variable_problem(name: str, value: str) -> str:
     if syntax.word(name) or "=" in name:
         return "a variable's name must be printable ASCII without spaces or '='"
     return "a variable's value must not contain a NUL character" if "\0" in value else ""

@@ -31,10 +31,9 @@ _ITEMS_MAX = {"hosts": 50, "envFrom": 50, "volumes": 25, "workers": 49, "cronJob
 _CHECKED_ITEMS_MAX = 2_000  # checking a longer list or map would block the event loop
 _FIELDS = {"name": "metadata.name", "image": "spec.source.image", "host": "spec.hosts", "envSecrets": "spec.envFrom"}
 _JSON_NAMES = {each.name: each.encode_name for each in msgspec.structs.fields(ApplicationSpec)}
-_PROJECT_FIELDS = (
-    *("source", "hosts", "redirects", "port", "release_command"),
-    *("previews", "rehearse", "rehearse_paths", "calls"),
-)
+_SITE_FIELDS = ("hosts", "redirects")
+_PASTED_FIELDS = (*_SITE_FIELDS, "source", "port", "rehearse", "rehearse_paths", "calls")
+_PUSHED_FIELDS = (*_PASTED_FIELDS, "release_command", "previews")
 
 
 def edit_request(
@@ -131,17 +130,16 @@ def _ineffective_changes(
 ) -> Iterator[tuple[str, str]]:
     deploy = f"run `orchestr8 deploy DIRECTORY --name {quote(name)} -n {namespace}`"
     is_project = new.source.compose or (old and old.source.compose)
+    pasted_fields = _PASTED_FIELDS if new.source.pasted and (old is None or old.source.compose) else _SITE_FIELDS
     for field in differing_fields(new, old or _NOTHING):
-        path = f"spec.{_JSON_NAMES[field]}"
-        if is_project and field != "updates" and not (new.source.git and field in _PROJECT_FIELDS):
-            yield path, f"the Compose file decides this: change it, and {'push it' if new.source.git else deploy}"
-        elif is_project and field == "hosts" and not new.hosts:
-            yield (
-                path,
-                f"to remove a project's last host, run `orchestr8 delete ingress {quote(name)}-ingress -n {namespace}`",
-            )
-        elif new.source.upload and (old is None or field == "source"):
-            yield "spec.source", f"the cluster does not have the files of an upload: {deploy}"
+        if is_project and field != "updates" and field not in (_PUSHED_FIELDS if new.source.git else pasted_fields):
+            way = "push it" if new.source.git else "paste it again" if new.source.pasted else deploy
+            yield f"spec.{_JSON_NAMES[field]}", f"the Compose file decides this: change it, and {way}"
+        elif new.source.upload and not new.source.pasted:
+            needs_files = is_project and field == "hosts" and old and not old.hosts  # to find the service's port
+            if old is None or field == "source" or needs_files:
+                path = "spec.hosts" if needs_files else "spec.source"
+                yield path, f"the cluster does not have the files of an upload: {deploy}"
 
 
 def _problems(name: str, spec: ApplicationSpec, live: ApplicationSpec) -> Iterator[tuple[str, str]]:

@@ -9,6 +9,8 @@ import re
 from collections import ChainMap
 from collections.abc import Mapping
 
+from orchestr8.errors import BadRequest
+
 _NAME = r"[_a-zA-Z][_a-zA-Z0-9]*"
 _REFERENCE = re.compile(rf"\$(?:(\$)|({_NAME})|\{{)")
 _BRACED = re.compile(rf"({_NAME})(?:(:?)([-+?])(.*))?", re.DOTALL)
@@ -87,6 +89,15 @@ def parse_env_file(text: str, variables: Mapping[str, str], unset: set[str], *, 
             line = text.count("\n", 0, start) + 1
             raise ValueError(f"line {line}: {error}") from error
     return found
+
+
+def format_env_file(variables: Mapping[str, str]) -> str:
+    """Return the env file that has exactly these variables. Raises BadRequest for a name that it cannot hold."""
+    for name in variables:
+        if (key := _KEY.match(name)) is None or key[1] != name:
+            raise BadRequest(f"{name[:80]}: a variable's name must have only letters, digits and _")
+    escapes = str.maketrans({text: f"\\{letter}" for letter, text in (_ESCAPES | {"$": "$"}).items()})
+    return "".join(f'{name}="{text.translate(escapes)}"\n' for name, text in variables.items())
 
 
 def _line(text: str, position: int) -> tuple[str, int]:

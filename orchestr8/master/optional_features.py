@@ -13,6 +13,7 @@ from orchestr8.version import VERSION
 
 MODULES = (
     "orchestr8.master.applications.edits",
+    "orchestr8.master.applications.form_route",
     "orchestr8.master.applications.preview",
     "orchestr8.master.applications.route",
     "orchestr8.master.applications.site_checks",

@@ -28,8 +28,8 @@ from orchestr8.master.storage.trash.survey import survey_trash
 from orchestr8.master.whatif.route import WhatIf
 
 _FEATURE_ROUTES = (
-    *("app-releases", "builds", "clones", "databases", "deploy-plan", "drains", "earlier-data", "edit", "live"),
-    *("exports", "node-restores", "rewind", "site-checks", "volumes", "reach", "why"),
+    *("app-forms", "app-releases", "builds", "clones", "databases", "deploy-plan", "drains", "earlier-data", "edit"),
+    *("exports", "live", "node-restores", "rewind", "site-checks", "volumes", "reach", "why"),
 )
 
 
@@ -37,6 +37,8 @@ def _import_handler(name: str) -> OwnRoute:
     """Import the handler of a large feature on its first request. See optional_features.py."""
     answer: OwnRoute
     match name:
+        case "app-forms":
+            from orchestr8.master.applications.form_route import answer
         case "app-releases":
             from orchestr8.master.applications.route import answer
         case "builds":

@@ -10,6 +10,7 @@ from playwright.sync_api import expect
 from tests.cluster.api import until
 from tests.cluster.cluster import API_PORT, Cluster
 from tests.cluster.conftest import FAILED
+from tests.cluster.dashboard import app_form as form
 from tests.cluster.dashboard.browser import Tab, chromium, new_profile
 from tests.cluster.dashboard.people import login_link
 from tests.cluster.dashboard.workload_pages import button, open_tab, row, submit
@@ -22,6 +23,7 @@ from tests.cluster.space import Space
 from tests.support.cli.pages import parsed
 
 ROLLOUT_MS = 180_000
+FILE = "Content of the Compose file"
 COMPOSE = f"""\
 services:
   # The server fails unless this has finished.
@@ -83,25 +85,20 @@ def _create_join_command(tab):
     return line
 
 
-def _preview(tab, values):
-    for label, text in values.items():
-        tab.page.get_by_role("tabpanel").get_by_label(label, exact=True).fill(text)
-    button(tab.page, "Preview").click()
-    return tab.page.get_by_role("region", name="Deployment", exact=True)
-
-
-def _expect_site(cluster, panel, host, text):
+def _expect_site(cluster, tab, host, text):
     """Follow the page's instructions: use its URL and address, and trust only the CA that it offers."""
-    expect(panel).to_contain_text("is deployed", timeout=ROLLOUT_MS)
+    panel = form.activity(tab)
+    expect(panel).to_contain_text(re.compile(f"has succeeded.*https://{host}"), timeout=ROLLOUT_MS)
     ca = cluster.lab.directory / "site-ca.crt"
     with panel.page.expect_download() as download:
-        panel.get_by_role("link", name="download the CA").click()
+        panel.get_by_role("link", name="the cluster's CA").click()
     download.value.save_as(ca)
-    parsed(panel.locator(".command code").first.inner_text())
     address = re.search(rf"Point {host} at (\S+)", panel.inner_text())[1]
     url = panel.get_by_role("link", name=f"https://{host}").get_attribute("href")
     curl = ["curl", "-s", "--noproxy", "*", "--cacert", str(ca), "--resolve", f"{host}:443:{address}", url]
     until(f"{url} responds", lambda: cluster.lab.outside(curl, check=False), holds=lambda body: body == f"{text}\n")
+    button(panel, "Dismiss").click()
+    return curl
 
 
 def test_join_token_can_be_revoked(fresh, tab):
@@ -119,65 +116,34 @@ def test_join_token_can_be_revoked(fresh, tab):
 def test_image_is_served_over_https_after_mistakes_are_corrected(fresh, tab):
     page, default = tab.page, Space(fresh.api, "default")
     tab.go("deploy")
-    panel = _preview(tab, {"Image": f"{REGISTRY}/web:typo", "Port": "8080", "Variables": "MODE"})
-    expect(page.get_by_role("alert")).to_have_text("Line 1 must have the form NAME=value.")
-    _preview(tab, {"Variables": '# note\r\n\r\nMODE="a=b c"', "Host name": "https://shop.test", "Volume path": "/data"})
-    expect(page.get_by_role("alert")).to_contain_text("without a scheme")
-    expect(page.get_by_label("Host name")).to_be_focused()
-    page.get_by_label("Host name").fill("Shop.test")
-    page.keyboard.press("Enter")
-    expect(panel).to_contain_text("this enables Ingress")
-    panel.get_by_text("Deployment web").click()
-    expect(panel.locator(".yaml-key", has_text="mountPath")).to_be_visible()
+    form.add_row(tab, "domain", {"Host name": "Shop.test"})
+    form.add_row(tab, "volume", {"Path": "/data"})
+    form.fill_in(tab, {".env file": '# note\r\n\r\nMODE="a=b c"', "Image": BUSYBOX, "Name": "web"})
+    form.expect_field_error(tab, "spec.port", "the port on which the application listens")
+    expect(page.get_by_label("Port", exact=True)).to_be_focused()
+    page.keyboard.type("8080\n")
+    plan = page.get_by_role("region", name="Review", exact=True)
+    expect(plan).to_contain_text("This enables Ingress")
+    for text in ("Objects", "Deployment web New"):
+        plan.get_by_text(text, exact=True).click()
+    expect(plan.locator(".yaml-key", has_text="mountPath")).to_be_visible()
     assert not default.objects("Deployment")
     tab.check_accessibility()
 
-    button(panel, "Deploy").click()
-    expect(panel.get_by_role("alert")).to_contain_text(re.compile("cannot get the image.*typo"), timeout=ROLLOUT_MS)
-    assert not default.objects("Deployment")
-
-    button(_preview(tab, {"Image": BUSYBOX, "Name": "web"}), "Deploy").click()  # its shell exits at once
-    expect(panel.locator(".problem")).to_contain_text("keeps crashing", timeout=ROLLOUT_MS)
-    expect(panel.locator(".problem, .notice").first).to_have_class(re.compile("problem"))
-    expect(panel).not_to_contain_text("back-off")
+    button(plan, "Deploy").click()  # the image's shell exits at once
+    expect(page.locator(".problem")).to_contain_text("keeps crashing", timeout=ROLLOUT_MS)
     tab.check_accessibility()
-
-    _preview(tab, {"Image": WEB})
-    expect(panel).to_contain_text("web already exists")
-    fresh.cli("rollout", "follow", "deploy/web", check=False, timeout_seconds=180)  # until then, edits are refused
-    fresh.cli("set", "image", "deploy/web", f"web={REGISTRY}/web:theirs")
-    until(  # the plan includes the revision, so a preview before that would be outdated again
-        "the new revision is numbered",
-        lambda: default.get("Deployment", "web")["metadata"]["annotations"]["deployment.kubernetes.io/revision"],
-        holds=lambda revision: revision == "2",  # only after the old pod has stopped
-        seconds=ROLLOUT_MS / 1000,
-    )
-    button(panel, "Update").click()
-    expect(panel).to_contain_text("changed since the preview")
-    expect(panel.locator(".removed", has_text="image:")).to_contain_text("web:theirs")
-    button(panel, "Update").click()
-    _expect_site(fresh, panel, "shop.test", "web:1")
+    form.edit(tab)
+    form.start(tab, {"Image": WEB})
+    _expect_site(fresh, tab, "shop.test", "web:1")
     assert fresh.cli("exec", "deploy/web", "--", "sh", "-c", "ls /data && echo $MODE") == "a=b c\n"
 
-    panel.get_by_role("link", name="Application web").click()
     open_tab(tab, "Domains")
-    button(page, "Edit host name").click()
-    page.get_by_role("dialog").get_by_label("Host name").fill("store.test")
-    button(page.get_by_role("dialog"), "Save").click()
-    expect(page.get_by_role("dialog")).to_have_count(0, timeout=ROLLOUT_MS)
-    site = fresh.api.get("/orchestr8/v1/ingress-hosts/default/store.test")
-    assert site["issuer"] == "cluster" and "store.test" in site["caHosts"]
-
-    dialog, added = page.get_by_role("dialog"), row(tab, "Domains", "www.store.test")
-    button(page, "Add host name").click()
-    dialog.get_by_label("Host name").fill("www.store.test")
-    dialog.get_by_label("Redirect to the main name").check()
-    button(dialog, "Add host name").click()
-    expect(dialog).to_have_count(0, timeout=ROLLOUT_MS)
-    expect(added).to_contain_text("Redirects to store.testvalid for", timeout=ROLLOUT_MS)
-    button(added, "Remove").click()
-    button(dialog, "Remove").click()
-    expect(dialog).to_have_count(0, timeout=ROLLOUT_MS)
+    button(page, "Edit domains").click()
+    form.form_row(tab, "shop.test").get_by_label("Host name").fill("store.test")
+    expect(form.review(tab)).to_contain_text("shop.test is no longer served")
+    button(plan, "Deploy").click()
+    _expect_site(fresh, tab, "store.test", "web:1")
     assert [each["host"] for each in default.get("Ingress", "web")["spec"]["rules"]] == ["store.test"]
     tab.go("")
     expect(row(tab, "Applications", "web")).to_contain_text("https://store.test")
@@ -190,23 +156,24 @@ def test_image_is_served_over_https_after_mistakes_are_corrected(fresh, tab):
 def test_compose_file_starts_in_order_and_the_command_line_can_update_it(fresh, tab):
     blog = Space(fresh.api, "blog")
     programs.push(fresh.lab, images.build("stateful", "1", images.busybox_files(), volumes=["/state"]))
-    tab.go("deploy?tab=compose")
-    values = {"Project name": "blog", "Variables": "GREETING=hello", "Host name": "blog.test"}
-    panel = _preview(tab, values | {"Compose file": COMPOSE.replace("stateful:1", "stateful:typo")})
-    expect(panel).to_contain_text("Namespace blog")
+    tab.go("deploy?source=compose")
+    form.add_row(tab, "domain", {"Host name": "blog.test"})
+    form.add_row(tab, "variable", {"Name": "GREETING", "Value": "hello"})
+    form.fill_in(tab, {"Name": "blog", "Namespace": "blog", FILE: COMPOSE.replace("stateful:1", "stateful:typo")})
     expect(tab.page.locator(".yaml-editor .yaml-comment")).to_be_visible()
-    tab.check_accessibility()
-    button(panel, "Deploy").click()
-    expect(panel.get_by_role("alert")).to_contain_text(re.compile("pull.*stateful:typo"), timeout=ROLLOUT_MS)
+    expect(form.start(tab)).to_contain_text(re.compile("pull.*stateful:typo"), timeout=ROLLOUT_MS)
     assert not blog.objects("Job")
 
-    button(_preview(tab, {"Compose file": COMPOSE}), "Deploy").click()
-    _expect_site(fresh, panel, "blog.test", "hello")
+    button(tab.page, "Correct it").click()
+    form.start(tab, {FILE: COMPOSE})
+    curl = _expect_site(fresh, tab, "blog.test", "hello")
     assert [pod["status"]["containerStatuses"][0]["restartCount"] for pod in blog.objects("Pod")] == [0, 0]
     assert [each["metadata"]["name"][:9] for each in blog.objects("PersistentVolumeClaim")] == ["site", "web-state"]
 
-    button(_preview(tab, {"Variables": "GREETING=again"}), "Update").click()
-    _expect_site(fresh, panel, "blog.test", "again")
+    form.edit(tab)
+    form.form_row(tab, "GREETING").get_by_label("Value").fill("again")
+    form.deploy(tab)
+    assert fresh.lab.outside(curl) == "again\n"
 
     file = fresh.lab.directory / "compose.yaml"
     file.write_text(COMPOSE.replace("OBSOLETE", "CURRENT").replace("$GREETING", "again").replace("80:", "8081:"))
@@ -224,9 +191,7 @@ def test_loaded_image_is_listed_deployed_and_removed(fresh, tab):
     expect(tool).to_contain_text(re.compile("Loaded.*1 of 1 nodes.*no pod"))
     tab.check_accessibility()
     tool.get_by_role("link", name="Deploy").click()
-    panel = _preview(tab, {})
-    button(panel, "Deploy").click()
-    expect(panel).to_contain_text("tool is deployed", timeout=ROLLOUT_MS)
+    form.deploy(tab)
     tab.go("images")
     button(tool, "Remove").click()
     expect(tab.page.get_by_role("dialog")).to_contain_text("Pods use this image")

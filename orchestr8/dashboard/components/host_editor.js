@@ -1,7 +1,7 @@
-// The dialog that changes the host name of a workload, or gives it one.
+// The dialog that changes the host name of a workload, or gives it one. An application has its own form.
 
-import { action, api, dialog, field, h, may, notice, path } from "../lib/ui.js";
-import { ApplicationChange, isApplication } from "./deploy/change.js";
+import { action, api, dialog, field, go, h, href, may, notice, path } from "../lib/ui.js";
+import { applicationOf } from "./deploy/links.js";
 import { select, textInput } from "./inputs.js";
 import { selects, templateOf } from "./workload_state.js";
 
@@ -15,7 +15,12 @@ const ANNOTATIONS = {
 
 export function editHostButton({ kind, metadata: { namespace, name } }) {
   const need = ["list", "patch"].map((verb) => ({ verb, kind: "Ingress", namespace }));
-  const run = async () => editHost(await api.latest(path(kind, namespace, name)));
+  const run = async () => {
+    const workload = await api.latest(path(kind, namespace, name));
+    if (!applicationOf(workload)) return editHost(workload);
+    go(href("deploy", namespace, applicationOf(workload), { section: "domains" }));
+    return false;
+  };
   return action("Edit host name", { need, run, done: `The host name of ${name} was saved.` });
 }
 
@@ -40,22 +45,16 @@ async function editHost(workload) {
   const hint = hosts.length
     ? "The old name stops working. An automatic certificate follows the new name, but your own must be replaced."
     : "It is served over HTTPS with an automatic certificate.";
-  const change = new ApplicationChange();
-  // A release replaces the first host name of the application's own Ingress. Any other one was added by hand.
-  const ownHost = ingresses.find(({ metadata }) => metadata.name === name)?.spec.rules?.[0]?.host;
   const body = [
     choice.length > 1 && field(hosts.length ? "Replace" : "Service and port", choice),
     field("Host name", input, hint),
     isShared && notice("warn", "Other Services share a host name with this workload. Their paths move with it."),
     h("p", { class: "muted" }, "Point the name at the cluster in DNS."),
-    change.element,
   ];
   const run = async () => {
     const host = input.value.trim().toLowerCase().replace(/\.$/, "");
     if (hosts.length && host === choice.value) return;
     await checkHost(namespace, host, rules);
-    if (isApplication(workload) && (!hosts.length || choice.value === ownHost))
-      return change.release(workload, { host });
     if (!hosts.length) return createIngress(namespace, host, choice.value);
     for (const ingress of await list("Ingress")) await replaceHost(ingress, choice.value, host);
   };

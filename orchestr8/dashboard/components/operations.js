@@ -3,6 +3,7 @@
 import { action, age, api, command, dialog, empty, failure, fill, h, notice, quote, status, table } from "../lib/ui.js";
 import { logFigure } from "./crash_log.js";
 import { listOrReason, textColumn } from "./object_parts.js";
+import { cancelOperation, operationAddress } from "./operation_stream.js";
 
 const GROUP = "ops.orchestr8.io";
 const TONES = { Succeeded: "ok", Failed: "bad", Cancelled: "idle", Undoing: "warn" };
@@ -11,9 +12,11 @@ const POLL_MS = 1_500;
 
 export const phaseTone = (phase) => TONES[phase] ?? "busy";
 
-export const readOperation = (namespace, name) => api.get(`${listPath(namespace)}/${encodeURIComponent(name)}`);
+export const isFinished = (operation) => FINISHED.includes(operation.status?.phase);
 
-const listPath = (namespace) =>
+const readOperation = (namespace, name) => api.get(`${operationsPath(namespace)}/${encodeURIComponent(name)}`);
+
+export const operationsPath = (namespace) =>
   `/apis/${GROUP}/v1/${namespace ? `namespaces/${encodeURIComponent(namespace)}/` : ""}operations`;
 const startOf = (operation) => operation.status?.startedAt ?? operation.metadata.creationTimestamp;
 
@@ -22,13 +25,20 @@ function operationState({ status: { phase = "Pending", progress = "", message = 
   return [status(phaseTone(phase), `${phase} ${progress}`.trim()), message && h("div", { class: "muted" }, message)];
 }
 
-/** @param {ApiObject} operation */
-function cancelButton({ metadata: { namespace, name }, spec, status: { phase = "", requester = null } = {} }) {
-  if (FINISHED.includes(phase) || spec.cancel || !requester) return null;
-  return action("Cancel", {
-    need: { verb: "patch", group: GROUP, resource: "operations", namespace, name },
-    run: () => api.patch(`${listPath(namespace)}/${encodeURIComponent(name)}`, { spec: { cancel: true } }),
-    done: `Operation ${name} is being cancelled, unless it is already switching to the new data.`,
+/**
+ * Requesters may cancel their own operations without a further permission.
+ * @param {ApiObject} operation
+ */
+export function cancelButton(operation, user, label = "Cancel") {
+  const {
+    metadata: { namespace, name },
+    spec,
+    status: { requester = null } = {},
+  } = operation;
+  if (isFinished(operation) || spec.cancel || !requester) return null;
+  return action(label, {
+    need: requester.user === user ? [] : { verb: "patch", group: GROUP, resource: "operations", namespace, name },
+    run: () => cancelOperation(operationAddress({ namespace, operation: name })),
   });
 }
 
@@ -51,12 +61,12 @@ export function operationList(page, { matches = () => true, ...options } = {}) {
       { title: "State", cell: operationState },
       textColumn("Requested by", (operation) => operation.status?.requester?.user ?? "the cluster"),
       { title: "Started", cell: (operation) => [age(startOf(operation)), " ago"], sort: startOf },
-      { title: "", cell: (each) => h("div", { class: "row buttons" }, log(each), cancelButton(each)) },
+      { title: "", cell: (each) => h("div", { class: "row buttons" }, log(each), cancelButton(each, page.user)) },
     ],
     ...options,
   });
   const newestFirst = (items) => items.filter(matches).toSorted((a, b) => startOf(b).localeCompare(startOf(a)));
-  return listOrReason(page, listPath(page.namespace), list, newestFirst);
+  return listOrReason(page, operationsPath(page.namespace), list, newestFirst);
 }
 
 export function logButton(namespace, release, name) {

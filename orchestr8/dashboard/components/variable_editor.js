@@ -1,14 +1,18 @@
-// The dialog that edits a workload's variables.
+// The dialog that edits a workload's variables. An application has its own form, which a release does not undo.
 
-import { action, api, dialog, field, fill, h, notice, path } from "../lib/ui.js";
-import { ApplicationChange, isApplication, mainContainer } from "./deploy/change.js";
-import { parseVariables } from "./deploy/forms.js";
+import { action, api, dialog, field, fill, go, h, href, notice, path } from "../lib/ui.js";
+import { applicationOf } from "./deploy/links.js";
 import { containerSelect, textArea, textInput } from "./inputs.js";
 import { muted } from "./object_parts.js";
 import { allContainers, templateOf } from "./workload_state.js";
 
 export function editVariablesButton({ kind, metadata: { namespace, name } }) {
-  const run = async () => editVariables(await api.latest(path(kind, namespace, name)));
+  const run = async () => {
+    const workload = await api.latest(path(kind, namespace, name));
+    if (!applicationOf(workload)) return editVariables(workload);
+    go(href("deploy", namespace, applicationOf(workload), { section: "variables" }));
+    return false;
+  };
   const need = { verb: "patch", kind, namespace, name };
   return action("Edit variables", { need, run, done: `The variables of ${name} were saved.` });
 }
@@ -16,41 +20,21 @@ export function editVariablesButton({ kind, metadata: { namespace, name } }) {
 function editVariables(workload) {
   const { kind, metadata, spec } = workload;
   const containers = allContainers(templateOf(workload));
-  const main = isApplication(workload) ? mainContainer(workload) : null;
-  // A release takes literal values, and escapes them itself.
-  const editable = ({ name, env = [] }) => (name === main?.name ? env.map(withLiteralValue) : env);
-  const lists = new Map(
-    containers.map((each) => [each.name, new VariableRows(editable(each), each.name === main?.name)]),
-  );
+  const lists = new Map(containers.map(({ name, env = [] }) => [name, new VariableRows(env)]));
   const choice = containerSelect(workload, containers);
   const rows = h("div");
   choice.onchange = () => fill(rows, lists.get(choice.value)?.element);
   fill(rows, lists.get(choice.value)?.element);
   const effect = kind === "CronJob" ? "The next run uses the new values." : "Saving replaces the pods.";
-  const readers = main
-    ? `New values of ${main.name} are kept in a Secret.`
-    : "Everyone who can view the namespace can read the values that you enter.";
-  const secrets = textArea({ rows: 2, placeholder: "PASSWORD=value" });
-  const change = new ApplicationChange();
   const body = [
     containers.length > 1 && field("Container", choice),
     rows,
     spec.paused && notice("warn", "The rollout is paused, so the pods keep the old values until you resume it."),
-    muted(`${effect} ${readers}`),
-    main && field("Secret variables", secrets, "One NAME=value per line. Each is set in the application's Secret."),
-    change.element,
+    muted(`${effect} Everyone who can view the namespace can read the values that you enter.`),
   ];
-  const run = async () => {
-    const released = lists.get(main?.name);
-    const fields = released && { ...released.differences(), secretEnv: parseVariables(secrets) };
-    await patchVariables(workload, new Map([...lists].filter(([, each]) => each !== released)));
-    if (fields && Object.values(fields).some((each) => Object.keys(each).length))
-      await change.release(workload, fields);
-  };
+  const run = () => patchVariables(workload, lists);
   return dialog({ title: `Variables of ${metadata.name}`, body, submit: "Save", wide: true, run });
 }
-
-const withLiteralValue = (each) => (each.value ? { ...each, value: each.value.replaceAll("$$", "$") } : each);
 
 async function patchVariables(workload, lists) {
   const { kind, metadata } = workload;
@@ -70,14 +54,13 @@ async function patchVariables(workload, lists) {
   if (changes.length) await api.patch(address, [unchanged, ...changes], "json");
 }
 
-/** One container's variables. A reference can only be removed, unless a release has put the value in a Secret. */
+/** One container's variables. A reference can only be removed. */
 class VariableRows {
   list = h("div", { class: "variable-rows" });
   addButton = h("button", { type: "button", onclick: () => this.add({}).focus() }, "Add variable");
   rows = new Set();
 
-  constructor(env, isReleased) {
-    this.isReleased = isReleased;
+  constructor(env) {
     this.original = env;
     for (const each of env.length ? env : [{}]) this.add(each);
     this.element = h("div", { class: "stack" }, this.list, this.addButton);
@@ -89,18 +72,13 @@ class VariableRows {
     const value = textArea({ rows: 1, "aria-label": "Value", placeholder: "value", value: variable.value });
     name.readOnly = Boolean(variable.valueFrom);
     const shown = value.value; // a textarea normalises line endings, which must not count as a change
-    const isHidden = this.isReleased && variable.valueFrom?.secretKeyRef?.name.includes("-env-values-");
-    if (isHidden) value.placeholder = "unchanged";
-    const read = () => {
-      const { valueFrom: _, ...plain } = variable;
-      return { ...(value.value === shown ? variable : { ...plain, value: value.value }), name: name.value.trim() };
-    };
+    const read = () => ({ ...variable, ...(value.value !== shown && { value: value.value }), name: name.value.trim() });
     const onclick = () => {
       this.rows.delete(read);
       this.addButton.focus();
       row.remove();
     };
-    const source = variable.valueFrom && !isHidden ? muted(describeSource(variable.valueFrom)) : null;
+    const source = variable.valueFrom ? muted(describeSource(variable.valueFrom)) : null;
     const row = h(
       "div",
       { role: "group", "aria-label": variable.name ?? "New variable" },
@@ -131,16 +109,6 @@ class VariableRows {
       if (count(entries, name) > 1) throw new Error(`${name} is set twice. Remove one of its rows.`);
     }
     return entries;
-  }
-
-  /** Returns the changes as the fields of an application. */
-  differences() {
-    const entries = this.read();
-    const isKept = (entry) => this.original.some((each) => JSON.stringify(each) === JSON.stringify(entry));
-    return {
-      env: Object.fromEntries(entries.filter((each) => !isKept(each)).map(({ name, value = "" }) => [name, value])),
-      unsetEnv: this.original.map(({ name }) => name).filter((name) => entries.every((each) => each.name !== name)),
-    };
   }
 }
 

@@ -1,6 +1,6 @@
-// Shows a workload's environment variables. A Secret is fetched only when the user asks for its value.
+// Shows a workload's environment variables. A Secret's value is shown only when the user asks for it.
 
-import { api, facts, fill, h, isKnownToBeAllowed, objectLink, path } from "../lib/ui.js";
+import { api, facts, fill, h, isKnownToBeAllowed, may, objectLink, path, status } from "../lib/ui.js";
 import { muted } from "./object_parts.js";
 import { allContainers, templateOf } from "./workload_state.js";
 
@@ -15,15 +15,32 @@ export function variableList(workload) {
     .filter(({ env, envFrom }) => env?.length || envFrom?.length)
     .map(({ name, env = [], envFrom = [] }) => [
       containers.length > 1 && h("h3", `Container ${name}`),
-      facts([
-        ...envFrom.map((each) => [
-          h("code", `${each.prefix ?? ""}*`),
-          reference(namespace, each.secretRef, each.configMapRef),
-        ]),
-        ...env.map((each) => [h("code", each.name), variableValue(namespace, each)]),
-      ]),
+      containerVariables(namespace, env, envFrom),
     ]);
   return groups.length ? groups : muted("No variables are set.");
+}
+
+/** A Secret's keys are listed once they are read, if the user may read them. */
+function containerVariables(namespace, env, envFrom) {
+  const box = h("div");
+  const direct = env.map((each) => [h("code", each.name), variableValue(namespace, each)]);
+  const whole = ({ prefix = "", secretRef, configMapRef }) => [
+    [h("code", `${prefix}*`), reference(namespace, secretRef, configMapRef)],
+  ];
+  const byKey = async (source) => {
+    const { prefix = "", secretRef: { name = "" } = {} } = source;
+    if (!name || !(await may({ verb: "get", kind: "Secret", namespace, name }))) return whole(source);
+    const { data = {} } = await api.get(path("Secret", namespace, name));
+    const isHidden = (key) => env.some((each) => each.name === prefix + key);
+    const value = (key) =>
+      isHidden(key)
+        ? status("warn", "has no effect, because it is also set below")
+        : secretValue(namespace, { name, key });
+    return Object.keys(data).map((key) => [h("code", prefix + key), value(key)]);
+  };
+  const draw = (sources) => fill(box, facts([...sources.flat(), ...direct]));
+  Promise.all(envFrom.map((each) => byKey(each).catch(() => whole(each)))).then(draw);
+  return draw(envFrom.map(whole));
 }
 
 function reference(namespace, secret, configMap) {
@@ -53,6 +70,10 @@ function variableValue(namespace, { name, value, valueFrom }) {
   if (configMapKeyRef) return reference(namespace, null, configMapKeyRef);
   if (valueFrom) return muted(`from ${fieldRef?.fieldPath ?? resourceFieldRef?.resource ?? fileKeyRef?.path}`);
   if (!value) return muted("empty");
+  const text = h(
+    "code",
+    value.replaceAll("$$", () => "$"),
+  ); // as the container gets it
   const isSensitive = SENSITIVE_NAME.test(name) || URL_WITH_PASSWORD.test(value);
-  return isSensitive ? h("details", h("summary", "Show value"), h("code", value)) : h("code", value);
+  return isSensitive ? h("details", h("summary", "Show value"), text) : text;
 }

@@ -89,7 +89,7 @@ function unavailable(error) {
 }
 
 function firstSteps(namespace) {
-  const link = (text, tab) => h("a", { class: "button", href: href("deploy", { tab }) }, text);
+  const link = (text, source) => h("a", { class: "button", href: href("deploy", { source }) }, text);
   return h(
     "section",
     { class: "card all-well" },

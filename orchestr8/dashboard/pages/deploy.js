@@ -1,203 +1,103 @@
-// The Deploy page: previews the release of an image or a Compose file, starts it and follows it.
+// The form that creates an application, or with a namespace and a name changes one, and the review of its plan.
 
-import { branchForm } from "../components/deploy/branch.js";
-import { composeForm, gitForm, imageForm } from "../components/deploy/forms.js";
-import { createMissingNamespace, Release } from "../components/deploy/release.js";
-import { changesExisting, failureDetails, planView, siteView } from "../components/deploy/views.js";
-import { problemList } from "../components/problem_list.js";
-import { followProblems } from "../lib/live.js";
+import { applicationForm } from "../components/deploy/form.js";
+import { refusalToDeploy } from "../components/deploy/links.js";
+import { readValues, review } from "../components/deploy/review.js";
 import {
   action,
-  announce,
   clearFieldErrors,
-  empty,
   failure,
-  field,
   fill,
+  go,
   h,
-  missingPermission,
+  href,
   notice,
   objectLink,
+  quote,
   showFieldErrors,
-  status,
-  tabs,
 } from "../lib/ui.js";
-
-const RETRY_ADVICE = "The cluster keeps trying. If the form has a mistake, correct it and click Preview again.";
 
 /** @param {Page} page */
 export default async function (page) {
-  page.command("orchestr8 deploy --image IMAGE --port 80 --host HOSTNAME");
-  const refusal = await missingPermission({
-    verb: "create",
-    kind: "Deployment",
-    namespace: page.namespace || "default",
-  });
-  if (refusal) return notice("warn", `${refusal} Select another namespace, or ask an administrator for the edit role.`);
-  return tabs(
-    [
-      { label: "Image", draw: async () => new DeployForm(page, await imageForm(page)).element },
-      { label: "Compose", draw: () => new DeployForm(page, composeForm(page)).element },
-      { label: "Git", draw: async () => branchForm(page, await gitForm(page)) },
-    ],
-    page,
+  const preferred = page.namespaces.includes("default") ? "default" : (page.namespaces[0] ?? "default");
+  const [namespace = page.namespace || preferred, name = ""] = page.parts;
+  const target = { namespace, name };
+  page.command(
+    name
+      ? `orchestr8 edit app/${quote(name)} -n ${quote(namespace)}`
+      : "orchestr8 deploy --image IMAGE --port 80 --host HOSTNAME",
   );
+  if (name) page.title(`Edit ${name}`, objectLink("Application", namespace, name), `in ${namespace}`);
+  const refusal = await refusalToDeploy(namespace);
+  if (refusal) return notice("warn", `${refusal} Ask an administrator for the edit role.`);
+  if (name)
+    page.actions(h("a", { class: "button", href: href("edit", namespace, "application", name) }, "Edit as YAML"));
+  const values = name ? await readValues(target, page.query.has("correct")) : null;
+  const form = await applicationForm(page, target, values);
+  requestAnimationFrame(() => requestAnimationFrame(() => form.reveal(page.query.get("section"))));
+  return [
+    values?.isCorrection && notice("idle", "These are the values of the change that did not succeed."),
+    new DeploySteps(page, form).element,
+  ];
 }
 
-const workloadsOf = ({ steps }) =>
-  steps.filter(({ action, object }) => action !== "delete" && object.spec?.template).map(({ object }) => object);
+/** Shows either the form or its review, so that the review never describes other values. */
+class DeploySteps {
+  errors = h("div", { role: "alert", tabindex: -1 });
+  panel = h("section", { class: "card application-form", tabindex: -1, "aria-label": "Review", hidden: true });
 
-const describeUpdates = ({ steps }) =>
-  JSON.stringify(steps.filter(changesExisting).map(({ action, before, after }) => [action, before, after]));
-
-class DeployForm {
-  panel = h("section", { class: "card", tabindex: -1, "aria-label": "Deployment" });
-  current = new AbortController();
-  isDeploying = false;
-  releases = new Map(); // the latest of each application
-
-  constructor(page, inputs) {
+  constructor(page, form) {
     this.page = page;
-    this.inputs = inputs;
-    const button = action("Preview", { primary: true, run: () => this.preview() });
+    this.form = form;
+    const button = action("Review", { primary: true, run: () => this.review() });
     button.type = "submit"; // so that Enter clicks it
-    const onsubmit = (event) => event.preventDefault();
-    // A deployment and its error stay visible while the user corrects the form.
-    const oninput = () => this.isDeploying || this.reset();
-    this.form = h("form", { class: "card", novalidate: true, onsubmit, oninput }, inputs.fields, button);
-    this.element = h("div", { class: "columns" }, this.form, this.panel);
-    this.reset();
-  }
-
-  /** Abandons the current preview or deployment, and returns the signal for the next one. */
-  reset(text = "Click Preview to see the objects. Nothing changes until you deploy them.") {
-    this.current.abort();
-    this.current = new AbortController();
-    this.isDeploying = false;
-    fill(this.panel, h("h2", "Preview"), empty(text));
-    return AbortSignal.any([this.page.signal, this.current.signal]);
-  }
-
-  show(title, ...content) {
-    fill(this.panel, h("h2", title), content);
-    if (!this.isDeploying || !this.form.contains(document.activeElement)) this.panel.focus();
-  }
-
-  async preview() {
-    clearFieldErrors(this.form);
-    if (!this.form.reportValidity()) return;
-    const signal = this.reset("Checking the objects…");
-    try {
-      const release = new Release(this.inputs.namespace.value.trim(), this.inputs.read(), signal);
-      this.showPlan(release, await release.preview());
-    } catch (error) {
-      if (signal.aborted) return;
-      if (showFieldErrors(this.form, error)) this.reset();
-      else this.show("Preview", h("div", { role: "alert" }, failure(error)), failureDetails(error));
-    }
-  }
-
-  showPlan(release, plan, remark = "") {
-    const { namespace, request } = release;
-    const isUpdate = plan.steps.some((step) => changesExisting(step) && step.object.metadata.namespace);
-    this.isDeploying = false;
-    this.show(
-      "Preview",
-      remark && notice("busy", remark),
-      isUpdate && notice("warn", `${request.application.name} already exists in ${namespace}. Review the changes.`),
-      planView(plan),
-      !request.project && releaseCommandView(request, plan),
-      action(isUpdate ? "Update" : "Deploy", { primary: true, run: () => this.deploy(release, plan) }),
+    const { namespace, name } = form.target;
+    const leave = h(
+      "a",
+      { class: "button", href: form.values ? href("apps", namespace, name) : href("apps") },
+      "Cancel",
     );
+    this.progress = h("span", { class: "muted", "aria-live": "polite" });
+    form.element.append(this.errors, h("div", { class: "row form-buttons" }, button, leave, this.progress));
+    this.element = h("div", form.element, this.panel);
   }
 
-  async deploy(release, reviewed) {
-    const { namespace, signal, request } = release;
-    const { name } = request.application;
-    const progress = new DeployProgress(workloadsOf(reviewed), signal);
-    const link = objectLink("Application", namespace, name, `Application ${name}`);
-    const cancel = action("Cancel release", { run: () => release.cancel() });
-    const footer = h("div", { class: "row spread" });
-    this.isDeploying = true;
-    this.show(`Deploying ${name}`, progress.problems, progress.element, footer);
+  async review() {
+    const { element, target, values } = this.form;
+    clearFieldErrors(element);
+    fill(this.errors);
+    for (const input of element.querySelectorAll("details :invalid")) input.closest("details").open = true;
+    if (!element.reportValidity()) return;
+    fill(this.progress, "Checking…");
     try {
-      progress.report("Checking the objects");
-      await createMissingNamespace(reviewed);
-      // Removing the remembered release command is no reason for another review.
-      const plan = await release.preview({ releaseCommand: request.releaseCommand || null });
-      if (describeUpdates(plan) !== describeUpdates(reviewed))
-        return this.showPlan(release, plan, "The objects have changed since the preview. Review them again.");
-      const { host, site, warnings } = await this.run(release, (message, tone) => {
-        progress.report(message, tone);
-        fill(footer, link, cancel);
-      });
-      this.show(
-        status("ok", `${name} is deployed`),
-        site && siteView(namespace, host, site),
-        warnings.map((warning) => notice("warn", warning)),
-        progress.problems,
-        fill(footer, link),
-      );
+      this.showReview(target, await review(target, this.form.read(), values));
     } catch (error) {
-      if (signal.aborted) return;
-      if (release.isCancelled && error.message.includes(" was cancelled")) {
-        const outcome = h("div", { role: "alert" }, notice("warn", error.message));
-        return this.show(status("warn", "The release was cancelled"), outcome);
-      }
-      // A release reports the log itself, and may already have removed the pods that have problems.
-      const cause = error.log?.length ? [] : progress.problems;
-      const alert = h("div", { role: "alert" }, failure(error));
-      const advice = h("p", "Fix the cause and click Preview again.");
-      this.show(status("bad", "The deployment failed"), cause, alert, failureDetails(error), advice);
-    } finally {
-      if (this.page.signal.aborted && !release.operation)
-        announce(`You left the page before the release of ${name} was confirmed. Check whether it has started.`, "bad");
+      this.showError(error);
     }
+    fill(this.progress);
   }
 
-  /** Cancels this form's earlier attempt, because the corrected release would have to wait for its timeout. */
-  async run(release, report) {
-    const key = `${release.namespace}/${release.request.application.name}`;
-    const earlier = this.releases.get(key);
-    this.releases.set(key, release);
-    await earlier?.cancel().catch(() => {}); // it may have finished
-    const result = await release.run(report);
-    this.releases.delete(key);
-    return result;
-  }
-}
-
-/** Shows the command that the release will run. A command from an earlier release can be removed. */
-function releaseCommandView(request, plan) {
-  const remembered = workloadsOf(plan)[0]?.metadata.annotations?.["orchestr8.io/release-command"];
-  const line = (text) => h("p", "Release command: ", h("code", text));
-  if (request.releaseCommand || !remembered) return request.releaseCommand && line(request.releaseCommand);
-  const onchange = ({ target }) => {
-    request.releaseCommand = target.checked ? "" : null;
-  };
-  const checkbox = h("input", { type: "checkbox", checked: request.releaseCommand === "", onchange });
-  return [line(remembered), field("Remove this command", checkbox)];
-}
-
-/** The problems of a deployment's workloads, and its latest step. A problem's card replaces the step's own error. */
-class DeployProgress {
-  problems = problemList([]);
-  element = h("div", { "aria-live": "polite" });
-  latest = { message: "", tone: "busy" };
-
-  constructor(workloads, signal) {
-    const isOwn = ({ namespace, name }) =>
-      workloads.some(({ metadata }) => metadata.namespace === namespace && metadata.name === name);
-    followProblems(({ problems }) => {
-      this.problems.show(problems.filter(({ subject, affects = [] }) => [subject, ...affects].some(isOwn)));
-      this.report(this.latest.message, this.latest.tone);
-    }, signal);
+  showReview({ namespace, name }, { element, isEmpty, submit }) {
+    const run = () =>
+      submit().then(
+        () => this.page.signal.aborted || go(href("apps", namespace, name)),
+        (error) => (this.page.signal.aborted ? Promise.reject(error) : this.showError(error)),
+      );
+    const back = h("button", { type: "button", onclick: () => this.showForm() }, "Back to the form");
+    const buttons = h("div", { class: "row" }, !isEmpty && action("Deploy", { primary: true, run }), back);
+    fill(this.panel, h("h2", `What happens to ${name}`), element, buttons);
+    [this.form.element.hidden, this.panel.hidden] = [true, false];
+    scrollTo(0, 0);
+    this.panel.focus({ preventScroll: true });
   }
 
-  report(message, tone = "busy") {
-    this.latest = { message, tone };
-    const isExplained = tone === "bad" && !this.problems.hidden && message.includes(" cannot start: ");
-    const text = [!isExplained && message, tone === "bad" && RETRY_ADVICE].filter(Boolean).join("\n\n");
-    if (text !== this.element.textContent) fill(this.element, text && notice(isExplained ? "busy" : tone, text));
+  showForm() {
+    [this.form.element.hidden, this.panel.hidden] = [false, true];
+    this.form.element.querySelector("[type=submit]").focus();
+  }
+
+  showError(error) {
+    this.showForm();
+    if (!showFieldErrors(this.form.element, error)) fill(this.errors, failure(error)).focus();
   }
 }

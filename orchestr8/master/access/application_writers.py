@@ -9,21 +9,28 @@ import msgspec
 
 from orchestr8.api.application import Application
 from orchestr8.applications.edited_fields import WHOLE_SPEC, FieldPath
+from orchestr8.applications.unshown_options import UnshownOptions
 from orchestr8.backup.key_sync import shared_key
 from orchestr8.master.access.owners import Owner
+from orchestr8.master.state.concealment import reveal
 from orchestr8.store.view import View
 
 
 class ApplicationWriter(msgspec.Struct, frozen=True, omit_defaults=True):
     """``revision`` is that of the store, which reveals a later restore of the cluster's state.
 
-    ``fields`` are those of the spec that the owner has set. Version 0.3.0 does not record them.
+    ``fields`` are those of the spec that the owner has set. Version 0.3.0 does not record them. ``unshown``
+    is the encrypted rest of a form.
     """
 
     owner: Owner
     revision: int
     is_revert: bool = False
     fields: list[FieldPath] | None = None
+    unshown: str = ""
+
+    def unshown_options(self, view: View) -> UnshownOptions:
+        return reveal(view, self.unshown, UnshownOptions) if self.unshown else UnshownOptions()
 
     def own_fields(self, app: Application) -> list[FieldPath] | None:
         """Return None if they cannot be told from those of an earlier edit."""
@@ -38,8 +45,9 @@ def with_writer(
     *,
     is_deletion: bool = False,
     is_revert: bool = False,
+    unshown: str = "",
 ) -> Application:
-    text = msgspec.json.encode(ApplicationWriter(owner, view.revision, is_revert, sorted(fields))).decode()
+    text = msgspec.json.encode(ApplicationWriter(owner, view.revision, is_revert, sorted(fields), unshown)).decode()
     sealed = f"{_seal(view, app, text, is_deletion=is_deletion)} {text}"
     return app.with_status(msgspec.structs.replace(app.status, writer=sealed))
 

@@ -38,6 +38,7 @@ ACTING_OPERATION = "orchestr8.io/operation"  # in ``Identity.extra``: the operat
 ACTING_RELEASE = "orchestr8.io/release"  # the same for a release
 ACTING_UNDO = "orchestr8.io/undo"  # the same for an operation that puts objects back as they were
 ACTING_REVERT = "orchestr8.io/revert"  # a rewind or revert, which must grant nothing that the earlier version lacked
+ACTING_FORM = "orchestr8.io/form"  # the dashboard's form for an application; the value is its encrypted UnshownOptions
 _WAITING = "waiting for the leader"
 
 

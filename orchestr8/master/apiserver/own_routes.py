@@ -30,7 +30,8 @@ _DEFAULT_ALLOWANCE = Allowance(cpu_seconds=limits.ROUTE_CPU_SECONDS, body_bytes=
 _ALLOWANCES = {
     "": Allowance(),
     "builds": Allowance(),  # an upload has the same parts as that of an administrator
-    # It has the files of a Compose project, and makes a dry run of each object.
+    # They have the files of a Compose project, and make a dry run of each object.
+    "app-forms": Allowance(cpu_seconds=limits.HTTP_REQUEST_SECONDS, body_bytes=limits.HTTP_BODY_BYTES),
     "deploy-plan": Allowance(cpu_seconds=limits.HTTP_REQUEST_SECONDS, body_bytes=limits.HTTP_BODY_BYTES),
     "edit": _DEFAULT_ALLOWANCE._replace(body_bytes=limits.HTTP_BODY_BYTES),
     # A revert must reach its own deadline first, so that it can list the remaining steps.

@@ -33,17 +33,20 @@ from orchestr8.applications.edited_fields import WHOLE_SPEC, FieldPath, with_fie
 from orchestr8.applications.git_release import FollowRequest
 from orchestr8.applications.release_request import release_target
 from orchestr8.applications.spec import differing_fields, synchronized, with_options
-from orchestr8.applications.spec_edits import edit_problems, edit_request, follow_request
+from orchestr8.applications.spec_edits import edit_problems, follow_request
+from orchestr8.applications.unshown_options import UnshownOptions, with_secret_variables
 from orchestr8.errors import BadRequest, NotFound, Orchestr8Error, TooManyRequests
 from orchestr8.master.access.application_writers import sealed_writer
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.updaters import concealed_updater
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.deps import ApiDeps
+from orchestr8.master.applications.edit_requests import release_for_edit
 from orchestr8.master.applications.following import follow_branch, has_foreign_options
 from orchestr8.master.applications.observed import ObservedApplication
+from orchestr8.master.applications.pasted_files import read_pasted
 from orchestr8.master.applications.reconcile import HELD_FOR_RELEASE
-from orchestr8.master.applications.recording import conceal_options, with_kept_variables
+from orchestr8.master.applications.recording import conceal_options, kept_release
 from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.applications.updates import ImageFollower
 from orchestr8.master.operations.objects import predates_restore
@@ -115,8 +118,10 @@ class _ApplicationWrite:
             base = with_options(live, seen.branch.release) if is_own_pending and seen.branch else live
             spec = self._own_spec(base, fields)
             live = (options := SpecOnlyOptions.of(spec)).put_into(live)  # they need no release
-            is_needed = not seen.workloads or has_pending_options or differing_fields(spec, live)
-            steps = await self._start(seen, writer, spec, live) if is_needed else None
+            unshown = sealed.unshown_options(seen.view)
+            has_changes = has_pending_options or unshown.needs_release or differing_fields(spec, live)
+            is_needed = has_changes or not seen.workloads
+            steps = await self._start(seen, writer, spec, live, unshown) if is_needed else None
             self._own_options = options
         except (Orchestr8Error, msgspec.ValidationError) as error:
             if isinstance(error, Orchestr8Error) and (is_transient(error) or isinstance(error, TooManyRequests)):
@@ -137,17 +142,24 @@ class _ApplicationWrite:
         raise BadRequest("the edit depends on fields of another user's failed edit: apply a manifest with all fields")
 
     async def _start(
-        self, seen: ObservedApplication, writer: Identity, spec: ApplicationSpec, live: ApplicationSpec
+        self,
+        seen: ObservedApplication,
+        writer: Identity,
+        spec: ApplicationSpec,
+        live: ApplicationSpec,
+        unshown: UnshownOptions,
     ) -> list[TransactionStep]:
         """Follow the branch, or return the steps that start the release. The first one creates its operation."""
         deps, view = self._deps, seen.view
         for each in edit_problems(self._namespace, self._name, spec, live if seen.workloads else None):
             raise BadRequest(f"{each.field}: {each.message}")  # the objects have changed since the admission
-        request = edit_request(self._namespace, self._name, spec, live, seen.image)
-        if not seen.workloads:
-            request = with_kept_variables(view, self._app, request)
+        pasted = await read_pasted(RequesterApi(deps, writer, self._namespace), spec.source)
+        request = release_for_edit(seen, spec, live, unshown, pasted)
+        if not seen.workloads and (failed := kept_release(view, self._app)):
+            request = with_secret_variables(request, failed)
         if spec.source.git:
-            await follow_branch(deps, writer, follow_request(spec, request, await self._build_args(writer, spec, live)))
+            args = await self._build_args(writer, spec, live) if unshown.build_args is None else unshown.build_args
+            await follow_branch(deps, writer, follow_request(spec, request, args))
             return []
         if not seen.workloads:
             self._kept_options = conceal_options(view, self._app, request, deps.names.uid())

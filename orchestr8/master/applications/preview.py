@@ -5,15 +5,12 @@ POST /orchestr8/v1/deploy-plan/NAMESPACE/release[?diff=true]    ReleaseRequest -
 
 from __future__ import annotations
 
-import hmac
-
 from msgspec.structs import replace
 
-from orchestr8.api.core.namespace import Namespace
 from orchestr8.applications.plan import PreviewStep, ReleasePreview, object_key
 from orchestr8.applications.release_request import ReleaseRequest, check_request
-from orchestr8.backup.key_sync import shared_key
 from orchestr8.errors import NotFound
+from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.operation_requests import ACTING_OPERATION
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.apiserver.formats.manifests import to_yaml
@@ -25,6 +22,7 @@ from orchestr8.master.applications.planners.selection import ingress_of, planner
 from orchestr8.master.applications.recording import completed_request
 from orchestr8.master.applications.requester import RequesterApi, authorized_request
 from orchestr8.master.applications.site import ReleaseSites, enable_ingress
+from orchestr8.master.applications.validation import CheckedPlan
 
 
 async def answer(deps: ApiDeps, call: Call) -> Response:
@@ -36,10 +34,20 @@ async def answer(deps: ApiDeps, call: Call) -> Response:
     check_request(request)
     await deps.store.read_barrier()
     request = completed_request(deps.store.view(), request, call.identity)
-    # The release will wait for a running operation, which must not fail its preview.
-    identity = replace(call.identity, extra={**call.identity.extra, ACTING_OPERATION: ("preview",)})
-    api = RequesterApi(deps, identity, namespace)
-    planner = planner_for(api, request, PlannerInputs(random=_derive_random(api), ingress=ingress_of(request)))
+    api = previewing_api(deps, call.identity, namespace)
+    return json_response((await preview_release(api, request, with_diff=call.request.query.flag("diff")))[0])
+
+
+def previewing_api(deps: ApiDeps, user: Identity, namespace: str) -> RequesterApi:
+    """The release will wait for a running operation, which must not fail its preview."""
+    return RequesterApi(deps, replace(user, extra={**user.extra, ACTING_OPERATION: ("preview",)}), namespace)
+
+
+async def preview_release(
+    api: RequesterApi, request: ReleaseRequest, *, with_diff: bool
+) -> tuple[ReleasePreview, CheckedPlan]:
+    namespace, random = api.namespace, api.deps.names.random_bytes(32).hex()
+    planner = planner_for(api, request, PlannerInputs(random=random, ingress=ingress_of(request)))
     plan, sites = await planner.prepare(None), ReleaseSites(api, planner.inputs.ingress)
     await sites.check(plan.hosts)
     checked, steps = await planner.check(plan), []
@@ -58,17 +66,9 @@ async def answer(deps: ApiDeps, call: Call) -> Response:
             step.object["metadata"]["namespace"] = namespace
         elif key[0] == "Secret" and (request.application.image or step.object.get("immutable")):  # keep it out of logs
             step.object = {field: value for field, value in step.object.items() if field != "data"}
-        if call.request.query.flag("diff"):
+        if with_diff:
             # An update includes the defaults, so that they do not appear in its diff.
             after = checked.results[key] if step.action in ("update", "keep") else step.object
             step.before = await to_yaml(plan.live[key]) if key in plan.live else ""
             step.after = "" if step.action == "delete" else await to_yaml(after)
-    return json_response(ReleasePreview(steps, sites.host, list(api.warnings)))
-
-
-def _derive_random(api: RequesterApi) -> str:
-    """The dashboard releases only if a second preview equals the one that the user has reviewed."""
-    namespace, key = api.view.get(Namespace, "", api.namespace), shared_key(api.view)
-    if namespace is None or key is None:
-        return api.deps.names.random_bytes(32).hex()
-    return hmac.digest(key.secret, f"preview {namespace.metadata.uid} {api.identity.user}".encode(), "sha256").hex()
+    return ReleasePreview(steps, sites.host, list(api.warnings)), checked

@@ -14,7 +14,6 @@ from orchestr8.applications.git_release import with_earlier_options, with_earlie
 from orchestr8.applications.origin import is_same_place
 from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.applications.spec import deployed_source, synchronized, with_options
-from orchestr8.applications.unshown_options import with_secret_variables
 from orchestr8.applications.variables import env_files_annotation
 from orchestr8.errors import Conflict
 from orchestr8.master.access.application_writers import sealed_writer, with_writer
@@ -83,8 +82,8 @@ def _with_kept_options(view: View, request: ReleaseRequest, user: Identity) -> R
     if options.origin and request.source:
         request = replace(request, application=replace(options, origin=replace(options.origin, source=request.source)))
     app = find_application(view, options.namespace, options.name)
-    if not (is_recorded(request) and request.source and app and app.status.kept_options):
-        return request  # a form has no source, and sends all options each time
+    if not (is_recorded(request) and app and app.status.kept_options):
+        return request
     if (writer := sealed_writer(view, app)) is None or not writer.owner.is_same_user(user.user, view):
         return request
     uid, is_project, kept = reveal(view, app.status.kept_options, tuple[str, bool, ReleaseRequest])
@@ -107,13 +106,13 @@ def conceal_options(view: View, app: Application, request: ReleaseRequest, uid: 
     return conceal(view, (app.obj.metadata.uid, bool(request.project), first), uid)
 
 
-def with_kept_variables(view: View, app: Application, edit: ReleaseRequest) -> ReleaseRequest:
-    """Add the secret variables of a failed first release, if the edit's writer has also written the whole spec."""
+def kept_release(view: View, app: Application) -> ReleaseRequest | None:
+    """Return the failed first release of a container, if the latest writer has also written the whole spec."""
     writer = sealed_writer(view, app)
     if not (app.status.kept_options and writer and WHOLE_SPEC in (writer.fields or ())):
-        return edit
+        return None
     uid, is_project, kept = reveal(view, app.status.kept_options, tuple[str, bool, ReleaseRequest])
-    return with_secret_variables(edit, kept) if uid == app.obj.metadata.uid and not is_project else edit
+    return kept if uid == app.obj.metadata.uid and not is_project else None
 
 
 def record_step(

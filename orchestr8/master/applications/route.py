@@ -1,4 +1,4 @@
-"""Serve /orchestr8/v1/app-releases, through which `deploy` and the dashboard release an application.
+"""Serve /orchestr8/v1/app-releases, through which `deploy` releases an application.
 
     GET  app-releases/NAMESPACE                     {plans: true}; the command line of 0.3.0 asks before it deploys
     POST app-releases/NAMESPACE   ReleaseRequest    start the operation and follow it (master/operations/route.py)
@@ -14,7 +14,7 @@ from functools import partial
 import trio
 from msgspec.structs import replace
 
-from orchestr8.api.cluster.upgrade_gate import require_upgraded
+from orchestr8.api.cluster.upgrade_gate import Feature, require_upgraded
 from orchestr8.api.operation import RELEASE, ReleaseParameters
 from orchestr8.api.validation import syntax
 from orchestr8.applications.git_release import FollowRequest
@@ -61,15 +61,20 @@ async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
     return start_operation(deps, call, namespace, spec, record=partial(record_step, request, user, deps.names.uid()))
 
 
+async def require_masters(deps: FeatureDeps, *features: Feature) -> None:
+    """Raise Conflict unless all masters have the features, because any of them may become the leader."""
+    for feature in features:
+        masters = (await deps.masters.describe())["masters"]
+        require_upgraded(feature, {each["name"]: each.get("version") or "" for each in masters})
+
+
 async def _checked(
     deps: FeatureDeps, call: Call, request: ReleaseRequest, *, is_built_later: bool = False
 ) -> ReleaseRequest:
     """Return the request for the namespace of the path, once it is authorized and valid."""
     request = authorized_request(call, request, call.rest[0])
     check_request(request, is_built_later=is_built_later)
-    for feature in request.new_features:  # any master may become the leader that runs the release
-        masters = (await deps.masters.describe())["masters"]
-        require_upgraded(feature, {each["name"]: each.get("version") or "" for each in masters})
+    await require_masters(deps, *request.new_features)
     await deps.store.read_barrier()
     await wait_for_key(deps.store)
     app = request.application

@@ -105,8 +105,6 @@ def describe_kept_options(session: ReleaseSession) -> str:
     app = find_application(view, namespace, name)
     if app is None or not app.status.kept_options or ApplicationMembers(view, namespace, name).workloads:
         return ""
-    if not session.request.source:  # a form sends all options each time
-        return ""
     return f"The next deploy keeps these options. To discard them: orchestr8 delete app {quote(name)} -n {namespace}"
 
 

@@ -1,6 +1,6 @@
 """Report how a host name is served for a namespace, for `deploy`, `certificate ingress-ca` and the dashboard.
 
-    GET /orchestr8/v1/ingress-hosts/NAMESPACE/HOST
+    GET /orchestr8/v1/ingress-hosts/NAMESPACE/HOST[?dns=true]
 
 The Ingress need not exist yet. Permission to list Ingresses is enough, because the response contains no key.
 """
@@ -10,6 +10,7 @@ from __future__ import annotations
 import datetime as dt
 
 import msgspec
+import trio
 
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.cluster.dns01_settings import allowed_solver
@@ -25,6 +26,7 @@ from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.controllers.warm_ups import warm_up
 from orchestr8.master.ingress.acme import certificate_orders, cluster_ca
+from orchestr8.master.ingress.acme.issuer import resolve_host
 from orchestr8.master.ingress.classic import controller, nginx, summaries
 from orchestr8.master.ingress.gateway.hosts import hosts
 from orchestr8.master.ingress.routes.certificates import read_certificate
@@ -33,6 +35,7 @@ from orchestr8.pki.ca import split_bundle
 from orchestr8.pki.user_certificates import host_names
 from orchestr8.store.view import View
 
+_LOOKUP_SECONDS = 5.0
 _USE_LOAD_BALANCER = (
     "A node's address is unreachable while that node is down. Use a load balancer that checks"
     f" {READY_PATH} on each node, or add a DNS record for every node."
@@ -60,6 +63,7 @@ class IngressHostReport(msgspec.Struct, kw_only=True, rename="camel"):
     certificate: str = ""
     ca: str = ""  # only if the issuer is the cluster
     ca_hosts: tuple[str, ...] = ()  # the names for which that CA can sign
+    resolved: tuple[str, ...] | None = None  # with ``dns``, the host's addresses, unless this master got no answer
 
 
 async def answer(deps: FeatureDeps, call: Call) -> Response:
@@ -68,7 +72,11 @@ async def answer(deps: FeatureDeps, call: Call) -> Response:
     namespace, host = call.rest
     call.require(Attributes("list", GROUP, "ingresses", namespace=namespace))
     await warm_up(controller.warm_caches, deps.store.view(), deps.clock)
-    return json_response(host_report(deps.store.view(), namespace, host.lower(), deps.clock.now(), call.identity))
+    report = host_report(deps.store.view(), namespace, host.lower(), deps.clock.now(), call.identity)
+    if call.request.query.flag("dns") and report.problems:  # only for a name that the namespace serves
+        with trio.move_on_after(_LOOKUP_SECONDS):
+            report.resolved = tuple(sorted(set(await resolve_host(host))))
+    return json_response(report)
 
 
 def host_report(

@@ -25,16 +25,16 @@ def is_deployed(view: View, namespace: str, name: str) -> bool:
 
 
 def check_same_kind(view: View, namespace: str, name: str, *, to_project: bool) -> None:
-    """Raise BadRequest if a commit would start a second set of workloads, without the data of the first."""
+    """Raise BadRequest if a release would start a second set of workloads, without the data of the first."""
     if to_project and ApplicationMembers(view, namespace, name).deployment is not None:
         raise BadRequest(
-            f"{name} is a single container, and cannot become a Compose project: deploy the URL with "
+            f"{name} is a single container, and cannot become a Compose project: deploy it with "
             "--dockerfile Dockerfile to ignore the Compose file, or with another --name"
         )
     if not to_project and is_project(view, namespace, name):
         raise BadRequest(
             f"{name} is a Compose project, and cannot become a single container: keep its Compose file, "
-            "or deploy the URL with another --name"
+            "or deploy it with another --name"
         )
 
 

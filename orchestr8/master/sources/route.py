@@ -4,6 +4,7 @@ GET    /orchestr8/v1/sources[/NAMESPACE]          -> {items}
 PUT    /orchestr8/v1/sources/NAMESPACE/NAME       takes a SourceSpec; syncs use the caller's permissions
 DELETE /orchestr8/v1/sources/NAMESPACE/NAME       keeps the source's objects
 POST   /orchestr8/v1/sources/NAMESPACE/NAME/sync  -> the source; the sync is done when status.answered >= requested
+POST   /orchestr8/v1/sources/NAMESPACE/NAME/webhook  -> {webhook, publicUrl}; the earlier URL stops working
 POST   /orchestr8/v1/wake/NAMESPACE/NAME?token=   the same for a git server's webhook, which cannot log in
 """
 
@@ -67,7 +68,28 @@ async def answer(deps: FeatureDeps, call: Call) -> Response:
             return json_response(
                 _to_json(deps, call.identity, await _request_run(deps, namespace, name, releases_again=True))
             )
+        case "POST", [namespace, name, "webhook"]:
+            call.require(_permission("update", namespace))
+            return json_response(await _replace_webhook(deps, namespace, name))
     raise NotFound(NO_SUCH_RESOURCE)
+
+
+async def _replace_webhook(deps: FeatureDeps, namespace: str, name: str) -> dict[str, str]:
+    token = _new_token(deps)
+
+    def changed(before: Source | None) -> Source:
+        return msgspec.structs.replace(_existing(before, namespace, name), webhook_digest=_digest(token))
+
+    return _webhook(deps, await _change(deps, namespace, name, changed), token)
+
+
+def _new_token(deps: FeatureDeps) -> str:
+    return deps.names.uid().replace("-", "")
+
+
+def _webhook(deps: FeatureDeps, source: Source, token: str) -> dict[str, str]:
+    path = f"{WAKE_PATH}{source.full_name}?token={token}"
+    return {"webhook": path, "publicUrl": public_url(deps.store.view(), WAKE_PATH)}
 
 
 async def wake(deps: FeatureDeps, call: Call) -> Response:
@@ -122,7 +144,7 @@ async def store_source(
     `--replace-keys`, it has none.
     """
     _require_writer(deps.store.view(), user, namespace)
-    owner, token = new_owner(user, deps.store.view(), deps.clock.now()), deps.names.uid().replace("-", "")
+    owner, token = new_owner(user, deps.store.view(), deps.clock.now()), _new_token(deps)
 
     def added(before: Source | None) -> Source:
         view, (spec, application) = deps.store.view(), describe(before)
@@ -142,9 +164,8 @@ async def store_source(
         )
 
     source = await _change(deps, namespace, name, added)
-    webhook = {"webhook": f"{WAKE_PATH}{source.full_name}?token={token}"}
-    webhook["publicUrl"] = public_url(deps.store.view(), WAKE_PATH)
-    return _to_json(deps, user, source) | (webhook if source.webhook_digest == _digest(token) else {})
+    is_new = source.webhook_digest == _digest(token)
+    return _to_json(deps, user, source) | (_webhook(deps, source, token) if is_new else {})
 
 
 async def restore_source(deps: FeatureDeps, user: Identity, source: Source) -> None:

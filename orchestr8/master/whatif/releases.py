@@ -6,11 +6,13 @@ from orchestr8.api.application import SpecOnlyOptions
 from orchestr8.applications.edited_fields import with_fields
 from orchestr8.applications.plan import object_key
 from orchestr8.applications.spec import differing_fields, synchronized
-from orchestr8.applications.spec_edits import edit_request
+from orchestr8.applications.unshown_options import UnshownOptions
 from orchestr8.master.access.application_writers import sealed_writer
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.applications.applying import apply_object
+from orchestr8.master.applications.edit_requests import release_for_edit
 from orchestr8.master.applications.observed import ObservedApplication
+from orchestr8.master.applications.pasted_files import read_pasted
 from orchestr8.master.applications.planners.inputs import PlannerInputs
 from orchestr8.master.applications.planners.selection import ingress_of, planner_for
 from orchestr8.master.applications.requester import RequesterApi
@@ -34,8 +36,8 @@ async def release_edit(trial: Trial, namespace: str, name: str, caller: Identity
         findings.branch_releases += 1
         findings.notes.append(f"The pods of {name} depend on the files in its branch, so they are not simulated")
         return
-    request = edit_request(namespace, name, spec, live, seen.image)
     api = RequesterApi(trial.deps, caller, namespace)
+    request = release_for_edit(seen, spec, live, UnshownOptions(), await read_pasted(api, spec.source))
     inputs = PlannerInputs(random=trial.deps.names.random_bytes(32).hex(), ingress=ingress_of(request))
     planner = planner_for(api, request, inputs)
     plan = await planner.prepare(None)

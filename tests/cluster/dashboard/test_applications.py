@@ -8,6 +8,7 @@ import pytest
 import yaml
 from playwright.sync_api import expect
 
+from tests.cluster.dashboard import app_form as form
 from tests.cluster.dashboard.people import MEMBER_BINDING
 from tests.cluster.dashboard.workload_pages import button, expect_refused, fact, go_back, open_tab, row, submit
 from tests.cluster.lab.registry import BUSYBOX, WEB, WEB2
@@ -132,15 +133,11 @@ def test_compose_release_outlives_its_page_and_is_rolled_back_together(cluster, 
     with space(cluster.api, "project") as here:
         here.create(MEMBER_BINDING)
         tab = visit("member")
-        panel = tab.page.get_by_role("region", name="Deployment", exact=True)
         first = {"api": "apple", "cache": "cherry", "web": "walnut"}
         for number, words in enumerate((first, first | {"api": "apricot", "web": "wasabi"}), 1):
-            tab.go("deploy?namespace=project&tab=compose")
-            tab.page.get_by_label("Project name").fill("my_site")
-            tab.page.get_by_label("Compose file").fill("services:" + "".join(SERVICE % each for each in words.items()))
-            button(tab.page, "Preview").click()
-            panel.locator("button.primary").click()
-            panel.get_by_role("link", name="Application my-site").click()
+            tab.go("deploy?namespace=project&source=compose" if number == 1 else "deploy/project/my-site")
+            text = "services:" + "".join(SERVICE % each for each in words.items())
+            form.start(tab, {"Content of the Compose file": text} | ({"Name": "my-site"} if number == 1 else {}))
             open_tab(tab, "Releases")
             expect(row(tab, "Operations", "Succeeded")).to_have_count(number, timeout=RELEASE_MS)
         for name in ("Logs", "Variables"):
@@ -154,6 +151,8 @@ def test_compose_release_outlives_its_page_and_is_rolled_back_together(cluster, 
         tab.check_accessibility()
         go_back(tab, "Roll back", "my-site was rolled back.")
         assert {name: _container(here, name)["env"][0]["value"] for name in first} == first
+        tab.go("deploy/project/my-site")
+        expect(tab.page.get_by_label("Content of the Compose file")).to_have_value(re.compile("apple.*walnut", re.S))
 
 
 @pytest.mark.slow
@@ -162,13 +161,7 @@ def test_a_pasted_coolify_template_gets_its_password_and_volume(cluster, visit):
     service |= {"environment": ["KEY=$SERVICE_PASSWORD_KEY"], "volumes": ["data:/data"]}
     with space(cluster.api, "template") as here:
         here.create(MEMBER_BINDING)
-        tab = visit("member", "deploy?namespace=template&tab=compose")
-        tab.page.get_by_label("Project name").fill("notes")
-        tab.page.get_by_label("Compose file").fill(yaml.safe_dump({"services": {"web": service}}))
-        button(tab.page, "Preview").click()
-        panel = tab.page.get_by_role("region", name="Deployment", exact=True)
-        panel.locator("button.primary").click()
-        panel.get_by_role("link", name="Application notes").click()
-        open_tab(tab, "Releases")
-        expect(row(tab, "Operations", "Succeeded")).to_have_count(1, timeout=RELEASE_MS)
+        tab = visit("member", "deploy?namespace=template&source=compose")
+        text = yaml.safe_dump({"services": {"web": service}})
+        form.deploy(tab, {"Name": "notes", "Content of the Compose file": text})
         assert cluster.cli("exec", "-n", here.name, "deploy/web", "--", "sh", "-ec", "cd /data; echo ${#KEY}") == "32\n"

@@ -7,6 +7,7 @@ import re
 from playwright.sync_api import expect
 
 from tests.cluster.api import until
+from tests.cluster.dashboard import app_form as form
 from tests.cluster.dashboard.workload_pages import button, go_back
 from tests.cluster.lab.registry import WEB, WEB2
 from tests.cluster.manifests import container, deployment
@@ -49,21 +50,17 @@ def test_data_is_rolled_back_and_its_deleted_claim_is_not_replaced_silently(clus
         here.delete("PersistentVolumeClaim", "notes-data")
         gone(here, "PersistentVolumeClaim", "notes-data")
         tab.go("deploy?namespace=journal")
-        for label, text in {"Image": WEB, "Name": "notes", "Volume path": "/data"}.items():
-            tab.page.get_by_role("tabpanel").get_by_label(label, exact=True).fill(text)
-        panel = tab.page.get_by_role("region", name="Deployment", exact=True)
-        for label, answer in (
-            ("Start without this data", "ignore"),
-            ("Restore the data that is listed first", "restore"),
+        form.add_row(tab, "volume", {"Path": "/data"})
+        for label, effect in (
+            ("Start without this data", "notes-data is created."),
+            ("Restore the data that is listed first", "notes-data is created, with its earlier data."),
         ):
-            button(tab.page, "Preview").click()
-            expect(dialog).to_contain_text("the claim notes-data would start empty", timeout=90_000)
+            plan = form.review(tab, {"Image": WEB, "Name": "notes"})
+            expect(dialog).to_contain_text("he claim notes-data would start empty", timeout=90_000)
             dialog.get_by_role("combobox").select_option(label=label)
-            with tab.page.expect_request("**/deploy-plan/**") as sent:
-                button(dialog, "Continue").click()
-            assert sent.value.post_data_json["deletedData"] == answer
-            expect(panel).to_contain_text("Deployment notes")
-        assert not here.objects("PersistentVolumeClaim")
-        button(panel, "Deploy").click()
-        expect(panel).to_contain_text("notes is deployed", timeout=180_000)
+            button(dialog, "Continue").click()
+            expect(plan).to_contain_text(effect)
+            assert not here.objects("PersistentVolumeClaim")
+            button(plan, "Deploy" if "Restore" in label else "Back to the form").click()
+        form.expect_result(tab)
         assert cluster.cli("exec", "deploy/notes", "-n", here.name, "--", "cat", "/data/rows") == "intact\n"

@@ -2,13 +2,15 @@
 
 import { action, api, command, dialog, empty, facts, go, h, href, notice, path, section, tabs } from "../../lib/ui.js";
 import { databaseList } from "../database_list.js";
-import { editButton, named, problemsOf, redrawPage } from "../object_parts.js";
+import { webhookButton } from "../deploy/branch.js";
+import { formButton } from "../deploy/links.js";
+import { named, problemsOf, redrawPage } from "../object_parts.js";
 import { rollBackApplicationButton } from "../past/buttons.js";
 import { targetOf } from "../past/request.js";
 import { pastTimeline } from "../past/timeline.js";
-import { editVariablesButton } from "../variable_editor.js";
 import { variableList } from "../workload_variables.js";
 import { volumesView } from "../workload_volumes.js";
+import { activityPanel } from "./activity.js";
 import { deletedApplication } from "./deleted.js";
 import { domainsTab } from "./domains.js";
 import { LiveApplication } from "./live.js";
@@ -38,7 +40,12 @@ export default async function (page) {
     return (await deletedApplication(page, app)) ?? missing;
   }
 
-  page.actions(rollBackApplicationButton(app), editButton(app, APPLICATION), deleteButton(app));
+  page.actions(
+    formButton("Edit", app.metadata, {}, true),
+    app.spec.source?.git && webhookButton(app.metadata),
+    rollBackApplicationButton(app),
+    deleteButton(app),
+  );
   const all = {
     Overview: overviewTab,
     Releases: releasesTab,
@@ -50,6 +57,7 @@ export default async function (page) {
     Backups: backupsTab,
   };
   return [
+    activityPanel(app, page),
     await problemsOf(page, (subject) => subject.namespace === namespace && isPart(app, subject)),
     tabs(
       Object.entries(all).map(([label, draw]) => ({ label, draw: () => draw(app, page) })),
@@ -87,25 +95,23 @@ function isPart({ metadata, status: { workloads = [], databases = [], claims = [
 }
 
 function variablesTab(app) {
-  const card = (workload) =>
-    section(
-      `${workload.kind} ${workload.metadata.name}`,
-      variableList(workload),
-      workload.kind !== "Job" && editVariablesButton(workload),
-    );
+  const card = (workload) => section(`${workload.kind} ${workload.metadata.name}`, variableList(workload));
   return app.view(
     () => app.workloads.map(({ metadata }) => [metadata.uid, metadata.generation]),
-    () => (app.workloads.length ? app.workloads.map(card) : empty("There are no workloads yet.")),
+    () => [
+      formButton("Edit variables", app.metadata, { section: "variables" }),
+      app.workloads.length ? app.workloads.map(card) : empty("There are no workloads yet."),
+    ],
   );
 }
 
 async function databasesTab(app, page) {
   const { namespace, name } = app.metadata;
-  const link = h("a", { href: href("databases", { namespace }) }, "Create one");
-  const none = [`${name} uses no managed database. `, link, ", and name it when you deploy."];
+  const none = `${name} uses no managed database.`;
   const { list, isDatabase, warning } = await databaseList(page, namespace, none);
   app.watch(() => list.show(app.databases.filter(isDatabase)));
-  return [app.databases.length > 0 && warning, list];
+  const edit = !app.spec.source?.compose && formButton("Edit databases", app.metadata, { section: "data" });
+  return [app.databases.length > 0 && warning, list, edit];
 }
 
 async function backupsTab(app, page) {

@@ -1,28 +1,24 @@
-// Lists an application's host names with their certificates, and adds and removes names through a release.
+// Lists an application's host names, with the state of their DNS records and certificates.
 
-import { action, dialog, field, h, path, section, status, table } from "../../lib/ui.js";
-import { certificatesOf } from "../certificates.js";
-import { ApplicationChange, isApplication } from "../deploy/change.js";
-import { editHostButton } from "../host_editor.js";
-import { textInput } from "../inputs.js";
+import { api, h, href, may, section, status, table } from "../../lib/ui.js";
+import { changeButton, formButton } from "../deploy/links.js";
+import { caLink } from "../deploy/site_view.js";
+import { inFormWords } from "../deploy/words.js";
 import { muted, textColumn } from "../object_parts.js";
 import { urlLink } from "./summary.js";
 
+const READ_SECONDS = 15;
+
+const normalised = (host) => host.toLowerCase().replace(/\.$/, "");
 const hostOf = (url) => url.split(/[/:]+/)[1];
 
 /** @param {Page} page */
 export async function domainsTab(app, page) {
   const { namespace } = app.metadata;
-  /** @type {ApiObject[] | null} Null if the user may not list them. */
-  let ingresses = null;
-  const isReleased = () => app.workloads.slice(0, 1).some(isApplication);
-  const certificateCell = ({ host }) => {
-    if (!ingresses) return status("unknown", "unknown");
-    const own = ingresses.filter(({ spec }) => spec.rules?.some((rule) => rule.host === host));
-    const tls = own.flatMap(({ spec }) => spec.tls ?? []).find(({ hosts }) => hosts?.includes(host));
-    if (!own.length) return status("warn", "not served");
-    return tls ? certificates.line(namespace, tls.secretName, tls.hosts) : muted("none");
-  };
+  const mayRead = await may({ verb: "list", kind: "Ingress", namespace });
+  const maySetUp = await may({ verb: "patch", kind: "ClusterSettings", name: "cluster" });
+  const reports = new Map();
+  const checked = (draw) => (row) => (row.report ? draw(row) : status("unknown", mayRead ? "checking" : "unknown"));
   const list = table({
     label: "Domains",
     filter: false,
@@ -31,66 +27,79 @@ export async function domainsTab(app, page) {
     columns: [
       { title: "Host name", cell: ({ host, url }) => (url ? urlLink(url) : host) },
       textColumn("Role", ({ role }) => role),
-      { title: "Certificate", cell: certificateCell },
-      { title: "", cell: ({ host, isMain }) => !isMain && isReleased() && removeButton(app, host) },
+      { title: "DNS record", cell: checked(dnsState) },
+      { title: "Certificate", cell: checked((row) => certificateState(app, row, maySetUp)) },
+      { title: "", cell: (row) => row.isOwn && h("div", { class: "row buttons" }, buttons(app, row)) },
     ],
   });
-  const certificates = await certificatesOf({ ...page, namespace }, "ingress", list);
-  const draw = () => list.show(certificates.rows(domainsOf(app)));
-  const keep = (items, error) => {
-    ingresses = error ? null : items;
-    draw();
+  const draw = () => list.show(domainsOf(app).map((each) => ({ ...each, report: reports.get(each.host) })));
+  const check = async ({ host }) => {
+    const address = `/orchestr8/v1/ingress-hosts/${namespace}/${encodeURIComponent(host)}?dns=true`;
+    const before = JSON.stringify(reports.get(host));
+    reports.set(host, await api.get(address, { signal: page.signal }).catch(() => undefined));
+    if (JSON.stringify(reports.get(host)) !== before) draw();
   };
-  await page.live(path("Ingress", namespace), keep, { optional: true });
-  const buttons = app.view(
-    () => [domainsOf(app), app.workloads[0]?.metadata.uid],
+  // A lookup can take seconds, so the table does not wait for it.
+  const checkAll = () => void (mayRead && domainsOf(app).forEach(check));
+  await page.every(READ_SECONDS, checkAll);
+  const edit = app.view(
+    () => [domainsOf(app), app.status.currentRelease?.phase, app.status.siteFailures],
     () => {
       draw();
-      const add = isReleased() && domainsOf(app).length > 0 && addButton(app);
-      return h("div", { class: "row" }, add, app.workloads.slice(0, 1).map(editHostButton));
+      checkAll();
+      return formButton("Edit domains", app.metadata, { section: "domains" });
     },
   );
-  return section("Domains", list, buttons);
+  return section("Domains", list, edit);
 }
 
-/** @param {ApiObject} app */
-function domainsOf({ spec: { hosts = [], redirects = [] }, status: { urls = [] } }) {
-  return [...new Set([...urls.map(hostOf), ...hosts, ...redirects])].map((host, index, [main]) => ({
-    host,
-    url: urls.find((each) => hostOf(each) === host),
-    isMain: index === 0,
-    role: redirects.includes(host) ? `Redirects to ${main}` : index ? "Additional name" : "Main name",
-  }));
-}
-
-function addButton(app) {
-  return changeButton(app, "Add host name", () => {
-    const input = textInput({ required: true, placeholder: "www.shop.example.org" });
-    const redirects = h("input", { type: "checkbox" });
-    const hint = "Point it at the cluster in DNS. The other names keep working.";
-    return {
-      body: [field("Host name", input, hint), field("Redirect to the main name", redirects)],
-      read: () => ({ [redirects.checked ? "redirectedHosts" : "otherHosts"]: [input.value.trim()] }),
-    };
+/** The status has the names that are served. The spec may still hold those of a failed change. */
+function domainsOf({ spec, status: { urls = [] } }) {
+  const [hosts, redirects] = [spec.hosts, spec.redirects].map((names = []) => names.map(normalised));
+  return urls.map((url, index) => {
+    const [host, main] = [url, urls[0]].map(hostOf);
+    const role = redirects.includes(host) ? `Redirects to ${main}` : index ? "Additional name" : "Main name";
+    return { host, url, role, isMain: index === 0, isOwn: [...hosts, ...redirects].includes(host) };
   });
 }
 
-const removeButton = (app, host) =>
-  changeButton(app, "Remove", () => ({
-    body: h("p", `${host} will no longer be served.`),
-    read: () => ({ removedHosts: [host] }),
-  }));
+const explained = (tone, word, ...details) => [status(tone, word), details.length > 0 && h("div", muted(details))];
 
-function changeButton(app, label, createForm) {
-  const run = () => {
-    const [{ body, read }, change] = [createForm(), new ApplicationChange()];
-    return dialog({
-      title: label,
-      body: [body, change.element],
-      submit: label,
-      run: () => change.release(app, read()),
-    });
+function dnsState({ report: { resolved, addresses = [] } }) {
+  const wanted = addresses.slice(0, 3).join(" or ");
+  if (!resolved) return status("unknown", "no answer from DNS");
+  if (!resolved.length) return explained("bad", "missing", wanted && `Add a record that points at ${wanted}.`);
+  const others = resolved.filter((each) => !addresses.includes(each));
+  if (!others.length) return status("ok", `points at ${resolved.join(", ")}`);
+  const advice = `The cluster is at ${wanted || "another address"}. This is right only if a router or proxy there forwards to it.`;
+  return explained("warn", `points at ${others.join(", ")}`, advice);
+}
+
+function certificateState(app, { host, report: { issuer, ca, acme, problems } }, maySetUp) {
+  const failure = app.status.siteFailures?.find((each) => each.host === host && each.reason === "CertificateInvalid");
+  const [problem] = Object.values(problems).flat();
+  if (failure) return explained("bad", "invalid", `The site ${failure.cause}.`);
+  if (!issuer) return explained("bad", "none yet", problem && inFormWords(problem));
+  if (issuer === "acme") return status("ok", "issued automatically");
+  if (issuer === "user") return status("ok", "your own");
+  const setUp = maySetUp ? h("a", { href: href("settings") }, "Set up Let's Encrypt") : "Ask for Let's Encrypt";
+  const trust = ca && [", or import ", caLink(host, ca, "the cluster's CA")];
+  return explained("warn", "not trusted by browsers", acme ? "It is replaced once DNS is right" : setUp, trust, ".");
+}
+
+/** @type {(app: ApiObject, row: ApiObject) => unknown} */
+function buttons(app, { host, isMain }) {
+  const without = (spec) => {
+    for (const list of ["hosts", "redirects"])
+      spec[list] = (spec[list] ?? []).filter((each) => normalised(each) !== host);
+    if (!spec.hosts.length) spec.hosts = spec.redirects.splice(0, 1);
   };
-  const need = { verb: "update", kind: "Ingress", namespace: app.metadata.namespace };
-  return action(label, { need, run, done: `The host names of ${app.metadata.name} were saved.` });
+  const promote = (spec) => {
+    without(spec);
+    spec.hosts.unshift(host);
+  };
+  return [
+    !isMain && changeButton("Make main", app.metadata, `Make ${host} the main name`, promote),
+    changeButton("Remove", app.metadata, `Remove ${host}`, without),
+  ];
 }

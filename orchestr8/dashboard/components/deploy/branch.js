@@ -1,90 +1,21 @@
-// The form that makes an application follow a git branch (master/applications/following.py), and its releases.
+// Shows the webhook and the releases of a followed branch.
 
-import {
-  action,
-  age,
-  api,
-  clearFieldErrors,
-  empty,
-  failure,
-  fill,
-  h,
-  notice,
-  showFieldErrors,
-  status,
-} from "../../lib/ui.js";
-import { logButton, phaseTone, readOperation } from "../operations.js";
-import { askAboutEarlierData } from "./earlier_data.js";
-import { createMissingNamespace, Release } from "./release.js";
+import { action, age, api, dialog, h, status } from "../../lib/ui.js";
+import { logButton, phaseTone } from "../operations.js";
 
-const POLL_MS = 1_500;
-const ANY_PORT = 80; // stands in for the image's port, which is unknown until a commit has been built
-
-const pause = () => new Promise((resolve) => setTimeout(resolve, POLL_MS));
-
-export function branchForm(page, inputs) {
-  const panel = h("section", { class: "card", tabindex: -1, "aria-label": "Deployment" });
-  const progress = h("div", { class: "stack" });
-  const show = (title, ...content) => {
-    fill(panel, h("h2", title), content);
-    panel.focus();
-  };
-  let followed;
+/** The cluster keeps only a digest of the URL, so it can only replace it. */
+export function webhookButton({ namespace, name }) {
+  const address = `/orchestr8/v1/sources/${[namespace, name].map(encodeURIComponent).join("/")}/webhook`;
+  const body = h("p", "A webhook starts the release as soon as you push. A new URL replaces any earlier one.");
   const run = async () => {
-    clearFieldErrors(form);
-    if (!form.reportValidity()) return;
-    try {
-      const wanted = await prepare(inputs, page.signal);
-      const source = await follow(wanted);
-      const isFirst = !followed;
-      followed = wanted;
-      fill(progress);
-      show(`${source.name} follows ${source.spec.branch || "the default branch"}`, webhookView(source), progress);
-      if (isFirst) watch(page.signal, () => followed, progress);
-    } catch (error) {
-      if (!showFieldErrors(form, error)) show("Releases", h("div", { role: "alert" }, failure(error)));
-    }
+    let created;
+    const create = async () => {
+      created = await api.post(address, {});
+    };
+    if (await dialog({ title: `Webhook of ${name}`, body, submit: "Create URL", run: create }))
+      await dialog({ title: `Webhook of ${name}`, body: webhookView(created) });
   };
-  const button = action("Deploy", { primary: true, run });
-  button.type = "submit";
-  const onsubmit = (event) => event.preventDefault();
-  const form = h("form", { class: "card", novalidate: true, onsubmit }, inputs.fields, button);
-  fill(panel, h("h2", "Releases"), empty("The cluster builds and releases each new commit of the branch."));
-  return h("div", { class: "columns" }, form, panel);
-}
-
-const follow = ({ namespace, name, request }) =>
-  api.put(`/orchestr8/v1/app-releases/${namespace}/${encodeURIComponent(name)}`, request);
-
-/** Checks the form, creates a missing namespace, and resolves to the argument of `follow`. */
-async function prepare(inputs, signal) {
-  const namespace = inputs.namespace.value.trim();
-  const [{ application, releaseCommand }, branch] = [inputs.read(), inputs.readBranch()];
-  const unbuilt = { ...application, image: "unbuilt", port: application.port ?? ANY_PORT };
-  const standIn = new Release(namespace, { application: unbuilt }, signal);
-  await standIn.preview().then(createMissingNamespace, (error) => {
-    // The stand-in is one container, so it conflicts with a Compose project that the branch has already released.
-    if (error.status !== 409 || error.body?.reason === "EarlierData") throw error;
-  });
-  const release = { ...standIn.request, application, releaseCommand };
-  return { namespace, name: application.name, request: { ...branch, release } };
-}
-
-async function watch(signal, wanted, element) {
-  for (let shown = ""; !signal.aborted; await pause()) {
-    const { namespace, name } = wanted();
-    const response = await api.get(`/orchestr8/v1/sources/${namespace}`, { signal }).catch(() => null);
-    const source = response?.items.find((each) => each.name === name);
-    if (!source || JSON.stringify(source) === shown) continue;
-    shown = JSON.stringify(source);
-    fill(element, source.status.error && notice("bad", source.status.error), releaseList(source));
-    // The volumes of a Compose file are unknown until the leader has read the commit.
-    const [newest] = source.application?.releases ?? [];
-    if (newest?.phase !== "Failed") continue;
-    const refusal = (await readOperation(namespace, newest.operation).catch(() => null))?.status.error;
-    const run = async () => (await askAboutEarlierData(wanted().request.release, refusal)) && follow(wanted());
-    if (refusal?.reason === "EarlierData") element.append(action("Choose the data", { run, primary: true }));
-  }
+  return action("Webhook", { need: { verb: "update", kind: "ConfigMap", namespace }, run });
 }
 
 export function webhookView({ webhook, publicUrl }) {

@@ -25,7 +25,7 @@ from orchestr8.applications.spec_edits import edit_problems
 from orchestr8.applications.variables import OWN_SECRET
 from orchestr8.errors import Cause, Conflict, Forbidden
 from orchestr8.master.access.application_writers import sealed_writer, with_writer
-from orchestr8.master.access.operation_requests import ACTING_REVERT
+from orchestr8.master.access.operation_requests import ACTING_FORM, ACTING_REVERT
 from orchestr8.master.access.owners import new_owner
 from orchestr8.master.apiserver import authorization
 from orchestr8.master.apiserver.admission.application_permissions import (
@@ -80,12 +80,27 @@ def admit_application(request: AdmissionRequest, obj: Any) -> Any:
     owner, app = new_owner(context.identity, view, context.now), Application.of(obj)
     if active != SpecOnlyOptions.of(spec):
         app = app.with_status(replace(app.status, active_options=active))
-    return with_writer(view, app, owner, fields, is_revert=is_revert).with_readiness(context.now).obj
+    app = with_writer(view, app, owner, fields, is_revert=is_revert, unshown=_unshown_options(request, stored))
+    return app.with_readiness(context.now).obj
+
+
+def _unshown_options(request: AdmissionRequest, stored: Application | None) -> str:
+    """Return those of a form. An edit keeps the ones of its user's earlier form, until a release has applied them."""
+    identity = request.context.identity
+    if ACTING_FORM in identity.extra:
+        return identity.extra[ACTING_FORM][0]
+    if stored is None or ACTING_REVERT in identity.extra or (earlier := sealed_writer(request.view, stored)) is None:
+        return ""
+    release = stored.status.current_release
+    is_applied = not stored.has_new_spec and release is not None and release.phase == SUCCEEDED
+    return earlier.unshown if earlier.owner.is_same_user(identity.user, request.view) and not is_applied else ""
 
 
 def _own_fields(request: AdmissionRequest, stored: Application, spec: ApplicationSpec) -> set[FieldPath]:
     """Return the fields that the user has changed or applied, also in earlier edits that the spec still holds."""
     fields = changed_fields(stored.spec, spec) | stated_fields(_applied_spec(request))
+    if ACTING_FORM in request.context.identity.extra and not stored.status.workloads:
+        fields |= stated_fields(msgspec.json.decode(msgspec.json.encode(spec)))  # the review has shown all of them
     earlier, release = sealed_writer(request.view, stored), stored.status.current_release
     if earlier and earlier.owner.is_same_user(request.context.identity.user, request.view):
         return fields | set((earlier.own_fields(stored) or ())[:_EARLIER_FIELDS_MAX])

@@ -65,6 +65,7 @@ from orchestr8.master.applications.state import ReleaseState, ReleaseStep, UndoS
 from orchestr8.master.applications.steps.migration import StopDeployment
 from orchestr8.master.applications.typed import as_object
 from orchestr8.master.operations.requested import OperationFailed
+from orchestr8.master.sources.followed import check_same_kind
 from orchestr8.master.state.application_members import find_application
 
 
@@ -77,6 +78,7 @@ class ContainerPlanner(Planner):
 
     async def prepare(self, session: ReleaseSession | None) -> ReleasePlan:
         app, details, image = self.request.application, self.request.details, self.request.application.image
+        check_same_kind(self.api.view, app.namespace, app.name, to_project=False)
         if session is not None and self.request.build is not None:
             declared = replace(details or ImageDetails(architecture=""), architecture=app.architecture)
             built = await build_image(session, app.name, ServiceBuild(image, declared, self.request.build))

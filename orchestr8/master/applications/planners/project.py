@@ -54,6 +54,7 @@ from orchestr8.master.applications.typed import as_object
 from orchestr8.master.clones.record import find_copy
 from orchestr8.master.clones.released_objects import adjust_for_copy
 from orchestr8.master.operations.requested import OperationFailed
+from orchestr8.master.sources.followed import check_same_kind
 from orchestr8.master.sources.pushed_hosts import check_pushed_hosts, rerouted_hosts
 from orchestr8.master.sources.pushed_uses import check_pushed_uses
 from orchestr8.master.state.boundaries import boundaries_in
@@ -75,11 +76,14 @@ class ProjectPlanner(StoredPlanner):
             source = replace(source, builds=builds)
             await wait_for_held_requests(session, self.inputs.ingress)
         self._live = await _list_labelled(api, _KINDS, f"{PROJECT_LABEL}={label_value(source.name)}")
+        if not any(kind in WORKLOAD_KINDS for kind, _ in self._live):
+            check_same_kind(api.view, api.namespace, object_name(source.name), to_project=True)
         project_checks.check_origin(self.request.application, self._live, self.inputs.ingress)
         self._asked = await self._conversion_request(source)
         conversion = await self._convert()
         self.where = conversion.where
-        if conversion.site:  # `compose up` serves a site only for a template
+        # `compose up` serves a site only for a template.
+        if conversion.site and not self.request.application.removes_site:
             self.inputs = replace(self.inputs, ingress=ingress_name(source.name))
         if conversion.routes is not None:
             self._live |= await _list_labelled(api, _ROUTE_KINDS, f"{ROUTE_LABEL}={object_name(source.name)}")
@@ -98,7 +102,7 @@ class ProjectPlanner(StoredPlanner):
         await project_checks.check_conversion(api, conversion, self._live)
         conversion = await self._with_images(session, source, conversion)
         update = ProjectUpdate(conversion, self._live, _files_of_revisions(api), source.up)
-        plan = _without_shared_leftovers(api, update.plan())
+        plan = await self._with_site_choice(_without_shared_leftovers(api, update.plan()))
         api.warn(*update.warnings())
         await project_checks.check_plan(api, source.name, plan, self._live)
         for each in plan.workloads:

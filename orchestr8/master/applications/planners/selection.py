@@ -8,15 +8,16 @@ from orchestr8.master.applications.planners.base import Planner
 from orchestr8.master.applications.planners.compose_up import ComposeUpPlanner
 from orchestr8.master.applications.planners.container import ContainerPlanner
 from orchestr8.master.applications.planners.database import DatabasePlanner
-from orchestr8.master.applications.planners.images import ImageUpdatePlanner
 from orchestr8.master.applications.planners.inputs import PlannerInputs
+from orchestr8.master.applications.planners.live_project import LiveProjectPlanner
 from orchestr8.master.applications.planners.project import ProjectPlanner
 from orchestr8.master.applications.requester import RequesterApi
 
 
 def planner_for(api: RequesterApi, request: ReleaseRequest, inputs: PlannerInputs) -> Planner:
-    if request.images and not request.application.image:
-        return ImageUpdatePlanner(api, request, inputs)
+    app, project = request.application, request.project
+    if (request.images and not app.image) or (app.edit and project and not (project.text or project.bundle)):
+        return LiveProjectPlanner(api, request, inputs)
     if request.up is not None:
         return ComposeUpPlanner(api, request, inputs)
     if request.project is not None or inputs.project is not None:  # a commit's request does not say what it holds
@@ -26,11 +27,11 @@ def planner_for(api: RequesterApi, request: ReleaseRequest, inputs: PlannerInput
 
 def ingress_of(request: ReleaseRequest) -> str:
     """Return the name of the Ingress that the release manages, or ""."""
+    if request.application.removes_site:
+        return ""
     if request.project is not None and request.up is None:
         return ingress_name(request.project.name)
-    app = request.application
-    is_removed = app.edit is not None and ("Ingress", app.name) in app.edit.removed_objects
-    return app.name if request.is_for_container and not is_removed else ""
+    return request.application.name if request.is_for_container else ""
 
 
 def is_recorded(request: ReleaseRequest) -> bool:

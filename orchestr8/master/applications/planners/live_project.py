@@ -1,7 +1,8 @@
-"""Plan new digests for a project or a database. The cluster lacks a project's files, so this edits its objects."""
+"""Plan new digests or host names for a project or a database. Without a project's files, this edits its objects."""
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
@@ -11,6 +12,7 @@ from orchestr8.api.well_known import CHANGE_CAUSE
 from orchestr8.api.workloads.revision_list import RELEASED_AT, RELEASED_BY
 from orchestr8.applications.databases.objects import DATABASE_LABEL
 from orchestr8.applications.followed_images import with_update
+from orchestr8.applications.hosts import HostChange, main_host, with_hosts
 from orchestr8.applications.image_volumes import mounts_by_path, volume_paths
 from orchestr8.applications.objects import Document, annotations_of
 from orchestr8.applications.plan import COMPLETED, Dependency, PlannedWorkload, ReleasePlan, Removal, images_of
@@ -35,14 +37,12 @@ def _check_no_new_volume(namespace: str, workload: Document, image: str, declare
             )
 
 
-class ImageUpdatePlanner(StoredPlanner):
+class LiveProjectPlanner(StoredPlanner):
     async def prepare(self, session: ReleaseSession | None) -> ReleasePlan:
         """A Job with a new image may be a migration, so it runs again before the servers change."""
-        assert session is not None, "users cannot request an update, so it has no preview"
         request = self.request
-        members = ApplicationMembers(self.api.view, self.api.namespace, session.name)
+        members = ApplicationMembers(self.api.view, self.api.namespace, request.application.name)
         main = next((each.metadata.name for each in members.workloads if each.kind == "Deployment"), "")
-        stamp = {RELEASED_BY: session.run.operation.name, RELEASED_AT: session.deps.clock.now().isoformat()}
         workloads = list[PlannedWorkload]()
         jobs = list[Dependency]()
         oldest_first = sorted(members.workloads, key=lambda each: (each.kind != "Job", each.metadata.created_seconds))
@@ -51,6 +51,8 @@ class ImageUpdatePlanner(StoredPlanner):
                 continue
             new = with_update((kind == "Job" and last_applied(live)) or live, request.images)
             for image in (added := sorted({*images_of(new)} - {*images_of(live)})):
+                assert session is not None, "users cannot request an update, so it has no preview"
+                stamp = {RELEASED_BY: session.run.operation.name, RELEASED_AT: session.deps.clock.now().isoformat()}
                 facts = await find_image_facts(session, replace(request.application, image=image), live)  # pulls it
                 if facts is not None and DATABASE_LABEL not in as_object(live).metadata.labels:
                     _check_no_new_volume(session.namespace, new, image, facts.volumes)
@@ -60,7 +62,9 @@ class ImageUpdatePlanner(StoredPlanner):
                 workloads.append(PlannedWorkload(title=name, objects=[new], depends_on=[*jobs], replaces=replaces))
                 jobs += (Dependency(name, (kind, name), condition=COMPLETED) for _ in replaces)
         plan = ReleasePlan(workloads=workloads, main=main, applied=frozenset(each.workload for each in jobs))
-        self.inputs = replace(self.inputs, image=min(request.images.values()), project=plan)
+        plan = await self._with_site_choice(replace(plan, hosts=HostChange.of(request.application)))
+        image = min(request.images.values() or images_of(workloads[0].objects[-1] if workloads else None), default="")
+        self.inputs = replace(self.inputs, image=image, project=plan)
         return await self.plan()
 
     async def plan(self) -> ReleasePlan:
@@ -78,7 +82,13 @@ class ImageUpdatePlanner(StoredPlanner):
                     if document["spec"].get("replicas") == 0:  # the release has stopped it for its command
                         document["spec"]["replicas"] = planned["spec"]["replicas"]
             workloads.append(replace(each, objects=[document]))
-        return replace(plan, workloads=workloads, live=live)
+        for removal in plan.leftovers:
+            if found := await self.api.find(removal.kind, removal.name):
+                live[removal.kind, removal.name] = found
+        site = []
+        if any(plan.hosts) and (ingress := live.get(("Ingress", self.inputs.ingress))):
+            site = [with_hosts(copy.deepcopy(ingress), main_host(plan.hosts, ingress), plan.hosts)]
+        return replace(plan, workloads=workloads, site=site, live=live)
 
     def undo_steps(self, state: ReleaseState) -> Iterable[UndoStep]:
         """A new Job stays, because the next update copies it."""
