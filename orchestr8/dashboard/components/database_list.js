@@ -56,7 +56,7 @@ export async function databaseList(page, namespace, empty) {
   const warning = hasBackupTarget
     ? isTargetUnreachable && notice("bad", UNREACHABLE)
     : [notice("warn", NO_TARGET), setUpBackupsButton(redrawPage)];
-  return { list, isDatabase, warning, engines };
+  return { list, isDatabase, warning };
 }
 
 function stateOf({ spec, status: found }) {
