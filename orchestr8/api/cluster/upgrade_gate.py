@@ -29,7 +29,7 @@ class Feature(Enum):
     IMAGE_LABELS = "0.4.0", "read the labels that control an image's updates"
     EPHEMERAL_PATHS = "0.4.0", "release with --ephemeral-path"
     RELEASE_AGAIN = "0.4.0", "release with --again"
-    APPLICATION_FORMS = "0.4.0", "deploy from the dashboard (`orchestr8 deploy` works meanwhile)"
+    APPLICATION_FORMS = "0.4.0", "deploy from the dashboard (the command line works meanwhile)"
     CALLS = "0.4.0", "release with --calls"
     RESOURCE_LIMITS = "0.4.0", "release with --memory or --cpu"
     REWIND = "0.4.0", "roll back or rewind (`rollout undo deploy/NAME` works meanwhile)"

@@ -2,33 +2,44 @@
 
 import KINDS from "./kinds.js";
 
-const OBJECT = String.raw`(?<resource>[\w./-]+) "(?<name>[^"]*)"`;
-const rule = (pattern, rewrite) => ({ pattern: new RegExp(pattern, "s"), rewrite });
+const rule = (pattern, rewrite) => ({ pattern, rewrite });
 
 /** The first rule that matches applies. */
 const RULES = [
   rule(
-    String.raw`^(?:(?<why>.*): )?\S+(?: "[^"]*")? is forbidden: User ".*?" cannot (?<verb>\w+) resource "(?<resource>[^"]*)" in API group "[^"]*" (?:in the namespace "(?<namespace>[^"]*)")?`,
+    /^(?:(?<why>.*): )?\S+(?: "[^"]*")? is forbidden: User ".*?" cannot (?<verb>\w+) resource "(?<resource>[^"]*)" in API group "[^"]*" (?:in the namespace "(?<namespace>[^"]*)")?/s,
     ({ why, verb, resource, namespace }) => `${why ? `${sentence(why)} ` : ""}${denial(verb, resource, namespace)}`,
   ),
-  rule('User ".*?" cannot \\w+ path "', () => "You do not have permission to do this. It needs a cluster-wide role."),
-  rule('^User ".*?" cannot [\\w ]+ any resource', () => "You do not have a role that allows this."),
+  rule(/User ".*?" cannot \w+ path "/s, () => "You do not have permission to do this. It needs a cluster-wide role."),
+  rule(/^User ".*?" cannot [\w ]+ any resource/s, () => "You do not have a role that allows this."),
   rule(
-    `^${OBJECT} is forbidden: it would grant permissions`,
+    /^(?<resource>[\w./-]+) "(?<name>[^"]*)" is forbidden: it would grant permissions/s,
     () => "You cannot grant this role, because it has permissions that you do not have.",
   ),
-  rule(`^${OBJECT} is forbidden: (?<why>.*)`, (found) => `${subject(found)} was refused: ${found.why}`),
   rule(
-    `^object is being deleted: ${OBJECT} already exists$`,
+    /^(?<resource>[\w./-]+) "(?<name>[^"]*)" is forbidden: (?<why>.*)/s,
+    (found) => `${subject(found)} was refused: ${found.why}`,
+  ),
+  rule(
+    /^object is being deleted: (?<resource>[\w./-]+) "(?<name>[^"]*)" already exists$/s,
     (found) => `${subject(found)} is still being deleted. Try again when it is gone.`,
   ),
-  rule(`^${OBJECT} already exists$`, (found) => `${subject(found)} already exists. Choose another name.`),
-  rule(`^${OBJECT} not found(?:$| in namespace )`, (found) => `${subject(found)} does not exist, or has been deleted.`),
   rule(
-    `^Operation cannot be fulfilled on ${OBJECT}`,
+    /^(?<resource>[\w./-]+) "(?<name>[^"]*)" already exists$/s,
+    (found) => `${subject(found)} already exists. Choose another name.`,
+  ),
+  rule(
+    /^(?<resource>[\w./-]+) "(?<name>[^"]*)" not found(?:$| in namespace )/s,
+    (found) => `${subject(found)} does not exist, or has been deleted.`,
+  ),
+  rule(
+    /^Operation cannot be fulfilled on (?<resource>[\w./-]+) "(?<name>[^"]*)"/s,
     (found) => `${subject(found)} has changed in the meantime, so nothing was saved. Check it and try again.`,
   ),
-  rule(`^${OBJECT} is invalid: \\[?(?<why>.*?)\\]?$`, (found) => `${subject(found)} is invalid: ${plain(found.why)}`),
+  rule(
+    /^(?<resource>[\w./-]+) "(?<name>[^"]*)" is invalid: \[?(?<why>.*?)\]?$/s,
+    (found) => `${subject(found)} is invalid: ${plain(found.why)}`,
+  ),
 ];
 
 /** Returns an error's message in plain words. A message that has none of the API's fixed forms is not changed. */

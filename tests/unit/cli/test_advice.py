@@ -27,6 +27,7 @@ EXCEPTIONS = {
     ("compose/container.py", "compose"): "the conversion does not know the namespace",
     ("compose/from_docker/plan.py", "compose"): "the conversion does not know the namespace",
     ("manifests/manifest_text.py", "compose"): "a new project gets its own namespace",
+    **{("dashboard/components/past/advice.js", each): "a pattern" for each in ("rollback", "history", "revert")},
     ("dashboard/pages/images.js", "deploy"): "a new application has no namespace yet",
 }
 HASH_INPUTS = {file for (file, _), why in EXCEPTIONS.items() if why == "the input of a hash"}

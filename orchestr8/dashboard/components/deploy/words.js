@@ -84,7 +84,7 @@ export function asFormError(error) {
     .map((each) => inFormWords(each ?? ""))
     .filter(Boolean)
     .join(". ");
-  const fieldOf = (text) => FIELDS.find(({ option }) => option && new RegExp(`--${option}(?![\\w-])`).test(text));
+  const fieldOf = (text) => FIELDS.find(({ option }) => [...text.matchAll(OPTION)].some((each) => each[2] === option));
   const named = (cause) => {
     const other = cause.field === "composeFile" && fieldOf(cause.message);
     return { field: other ? `spec.${other.path}` : cause.field, message: inFormWords(cause.message) };
