@@ -9,13 +9,13 @@ const LIMITS = { tailLines: "10", limitBytes: "65536" };
  * Returns a log that shows its last few lines, where the cause usually is, until the user expands it.
  * `show(label, text)` returns the same element with new content, so the log stays expanded.
  */
-export function logFigure() {
+export function logFigure({ isExpanded = false } = {}) {
   const caption = h("span");
   const lines = h("pre", { class: "text tail", tabindex: 0, role: "region" });
   const onclick = () => {
     expand.ariaPressed = String(expand.ariaPressed !== "true");
   };
-  const expand = h("button", { type: "button", class: "quiet", "aria-pressed": false, onclick }, "Expand");
+  const expand = h("button", { type: "button", class: "quiet", "aria-pressed": isExpanded, onclick }, "Expand");
   const figure = h("figure", { class: "crash-log" }, h("figcaption", { class: "muted" }, caption, expand), lines);
   let shown;
   const show = (label, text) => {

@@ -2,6 +2,7 @@
 
 import { action, age, api, command, dialog, empty, failure, fill, h, notice, quote, status, table } from "../lib/ui.js";
 import { logFigure } from "./crash_log.js";
+import { inFormWords } from "./deploy/words.js";
 import { listOrReason, textColumn } from "./object_parts.js";
 import { cancelOperation, operationAddress } from "./operation_stream.js";
 
@@ -22,7 +23,10 @@ const startOf = (operation) => operation.status?.startedAt ?? operation.metadata
 
 /** @param {ApiObject} operation */
 function operationState({ status: { phase = "Pending", progress = "", message = "" } = {} }) {
-  return [status(phaseTone(phase), `${phase} ${progress}`.trim()), message && h("div", { class: "muted" }, message)];
+  return [
+    status(phaseTone(phase), `${phase} ${progress}`.trim()),
+    message && h("div", { class: "muted" }, inFormWords(message)),
+  ];
 }
 
 /**
@@ -85,7 +89,7 @@ async function revealedOutput(namespace, name) {
 async function showLog(namespace, release, name) {
   const body = h("div", { class: "stack" });
   const follow = command(`orchestr8 rollout follow ${quote(release.operation)} -n ${quote(namespace)}`);
-  const figure = logFigure();
+  const figure = logFigure({ isExpanded: true });
   let isOpen = true;
   dialog({ title: `Log of ${name}`, body: [body, follow], wide: true }).then(() => {
     isOpen = false;
@@ -96,7 +100,8 @@ async function showLog(namespace, release, name) {
       const isRestricted = output.some(([, kind]) => kind === "restricted");
       const lines = isRestricted ? await revealedOutput(namespace, release.operation) : output;
       const log = lines.length > 0 && figure.show("Log", lines.map(([, , text]) => text).join("\n"));
-      fill(body, message && notice(phaseTone(phase), message), error?.hint && h("p", `Next: ${error.hint}`), log);
+      const hint = inFormWords(error?.hint ?? "");
+      fill(body, message && notice(phaseTone(phase), inFormWords(message)), hint && h("p", hint), log);
       if (FINISHED.includes(phase)) return;
     } catch (error) {
       const expired = [release.message && h("p", release.message), empty("The log has expired.")];

@@ -28,6 +28,7 @@ from orchestr8.master.access.operation_requests import operations_in
 from orchestr8.master.applications.recording import is_unsettled
 from tests.simulation.combinations.descriptions import application, deploy_command, source_files
 from tests.simulation.combinations.discards import Discard
+from tests.simulation.combinations.entrances import submit_form
 from tests.simulation.combinations.neighbours import APPLICATIONS, EVERYTHING, HOSTS
 from tests.simulation.combinations.owner import Owner
 from tests.simulation.combinations.programs import BUG, DATABASE, Version
@@ -160,9 +161,24 @@ async def push(owner: Owner, change: str) -> None:
             await _follow(owner, release, version)
 
 
+async def _edit(owner: Owner, site: Site, image: str, *, with_form: bool) -> bool:
+    manifest = application(site, image)
+    if not (with_form and all(each.running for each in owner.world.masters.values())):
+        return not (await owner.attempt("apply -f -", json.dumps(manifest))).exit_code
+    kills = owner.cluster.kills
+    with contextlib.suppress(OSError, ValueError):  # its master has died, and there may be no other
+        report = await submit_form(owner, site, manifest["spec"])
+        owner.world.record(f"the form of {site.app} with {image}: {report.text[-300:]}")
+        if report.has_succeeded:
+            return True
+    if owner.cluster.kills > kills:
+        await owner.wait_for_operations()
+    return False
+
+
 @action(APPS, CHANGES, weight=3)
 async def apply_app(owner: Owner, app: str, change: str) -> None:
-    """Apply an Application with a new image. A project has no image of its own, so it is deployed."""
+    """Apply an Application with a new image, or submit its form. A project has no image, so it is deployed."""
 
     def find_release() -> operations.Operation | None:
         releases = operations_in(owner.cluster.view, NAMESPACE)
@@ -173,7 +189,7 @@ async def apply_app(owner: Owner, app: str, change: str) -> None:
         return
     with _releasing(owner, app, change) as version:
         image = owner.images.publish(version)
-        if (await owner.attempt("apply -f -", json.dumps(application(owner.site(app), image)))).exit_code:
+        if not await _edit(owner, owner.site(app), image, with_form=version.number % 2 == 0):
             return
         while not await owner.wait_until(find_release, 15) and owner.unfinished():
             pass

@@ -8,9 +8,8 @@ from typing import Any, NamedTuple
 
 from orchestr8.master.access.operation_requests import operations_in
 from tests.simulation.combinations import descriptions
-from tests.simulation.combinations.images import PORT
 from tests.simulation.combinations.owner import Owner
-from tests.simulation.combinations.programs import DATABASE, HEALTH_COMMAND, RELEASE_COMMAND, Version
+from tests.simulation.combinations.programs import DATABASE, HEALTH_COMMAND, Version
 from tests.simulation.combinations.sites import NAMESPACE, Site
 from tests.support.cli.lockstep import LockstepConnection
 
@@ -55,15 +54,26 @@ async def push(owner: Owner, site: Site, version: Version) -> Report:
     return await _run(owner, f"deploy {url} --every 10s -n {NAMESPACE} {_options(site, version)}")
 
 
-async def dashboard_image(owner: Owner, site: Site, version: Version) -> Report:
-    options = {"name": site.app, "image": owner.images.publish(version), "host": site.host, "port": PORT}
-    options |= {"databases": {"DATABASE_URL": DATABASE}, "volume": {"path": "/data"}}
-    return await _submit(owner, {"application": options, "releaseCommand": RELEASE_COMMAND})
+async def dashboard_form(owner: Owner, site: Site, version: Version) -> Report:
+    known, image = _operation_names(owner), owner.images.publish(version)
+    if site.project:
+        source = {} if version.number else {"source": {"upload": {}, "compose": {}}}
+        report = await submit_form(owner, site, source, composeFile=descriptions.compose_file(site, image))
+    else:
+        spec = {"source": {"image": image}} if version.number else descriptions.application(site, image)["spec"]
+        report = await submit_form(owner, site, spec)
+    return await _follow_next(owner, known) if report.has_succeeded else report
 
 
-async def dashboard_compose(owner: Owner, site: Site, version: Version) -> Report:
-    project = {"name": site.app, "text": descriptions.compose_file(site, owner.images.publish(version))}
-    return await _submit(owner, {"application": {"name": site.app, "image": ""}, "project": project})
+async def submit_form(owner: Owner, site: Site, fields: dict[str, Any], **more: object) -> Report:
+    """Open the application's form, set these fields of its spec, review it and submit it."""
+    path = f"/orchestr8/v1/app-forms/{site.namespace}/{site.app}"
+    base = json.loads((await _send(owner, "GET", path))[1]).get("spec")
+    form = {"base": base, "spec": (base or {}) | fields, **more}
+    is_accepted, text = await _send(owner, "POST", f"{path}/review", form)
+    if is_accepted:
+        is_accepted, text = await _send(owner, "POST", path, form | {"reviewed": json.loads(text)["token"]})
+    return Report(is_accepted, text)
 
 
 async def database_create(owner: Owner, image: str) -> Report:
@@ -72,7 +82,9 @@ async def database_create(owner: Owner, image: str) -> Report:
 
 async def dashboard_database(owner: Owner, image: str) -> Report:
     database = {"engine": "postgres", "name": DATABASE, "image": image}
-    return await _submit(owner, {"application": {"name": DATABASE, "image": ""}, "database": database})
+    request = {"application": {"name": DATABASE, "image": ""}, "database": database, "deletedData": "refuse"}
+    # The dashboard's preview is left out, because the release must not rely on it.
+    return await post(owner, f"/orchestr8/v1/app-releases/{NAMESPACE}", request)
 
 
 def _options(site: Site, version: Version) -> str:
@@ -94,20 +106,20 @@ async def _follow_next(owner: Owner, known: set[str]) -> Report:
     return await _run(owner, f"rollout follow {name}")
 
 
-async def _submit(owner: Owner, request: dict[str, Any]) -> Report:
-    """Send the dashboard's request. Its preview is left out, because the release must not rely on it."""
-    return await post(owner, f"/orchestr8/v1/app-releases/{NAMESPACE}", request | {"deletedData": "refuse"})
-
-
 async def post(owner: Owner, path: str, request: dict[str, Any]) -> Report:
     """Start an operation as the dashboard does, and follow it to its end."""
-    # A page talks to one master. A follower keeps it connected when the leader is killed.
-    master = min(owner.world.masters.values(), key=lambda each: each.deps.store.leads)
-    body = json.dumps(request).encode()
-
-    def send() -> str:
-        connection = LockstepConnection(master.deps, master.api_closed)
-        return connection.send_request("POST", path, [("Content-Type", "application/json")], body).read().decode()
-
-    text = await owner.cluster.in_lockstep(send)
+    _, text = await _send(owner, "POST", path, request)
     return Report("result" in json.loads(text.splitlines()[-1]), text)
+
+
+async def _send(owner: Owner, method: str, path: str, request: object = None) -> tuple[bool, str]:
+    # A page talks to one master. A follower keeps it connected when the leader is killed.
+    master = min((each for each in owner.world.masters.values() if each.running), key=lambda e: e.deps.store.leads)
+    body = json.dumps(request).encode() if request else b""
+
+    def send() -> tuple[bool, str]:
+        connection = LockstepConnection(master.deps, master.api_closed)
+        response = connection.send_request(method, path, [("Content-Type", "application/json")], body)
+        return response.status == 200, response.read().decode()
+
+    return await owner.cluster.in_lockstep(send)

@@ -202,8 +202,11 @@ async def set_env(shop):
 
 
 async def dashboard_form(shop):
-    report = await entrances._submit(shop.owner, {"application": {"name": "shop", "image": TAG, "env": {"D": "1"}}})
-    assert report.has_succeeded and "Keeping" in report.text and shop.variables()["D"] == "1", report.text
+    """The form keeps the version that runs, and changes only its own fields."""
+    report = await entrances.submit_form(shop.owner, shop.site, {}, secretVariables={"D": "1"})
+    assert report.has_succeeded, report.text
+    await shop.cluster.wait_for("the variable is released", lambda: shop.variables().get("D") == "1")
+    await shop.owner.wait_for_operations()
 
 
 async def follow_again(shop):

@@ -193,8 +193,8 @@ ENTRANCES = {
     "apply": partial(Shop, entrances.apply_application, ""),
     "push-dockerfile": partial(Shop, entrances.push, ""),
     "push-compose": partial(Shop, entrances.push, COMMAND),
-    "dashboard-image": partial(Shop, entrances.dashboard_image, ""),
-    "dashboard-compose": partial(Shop, entrances.dashboard_compose, JOB),
+    "dashboard-image": partial(Shop, entrances.dashboard_form, ""),
+    "dashboard-compose": partial(Shop, entrances.dashboard_form, JOB),
     "dashboard-database": partial(Database, entrances.dashboard_database),
     "database-create": partial(Database, entrances.database_create),
 }
