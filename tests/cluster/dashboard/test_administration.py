@@ -7,6 +7,7 @@ import re
 from playwright.sync_api import expect
 
 from tests.cluster.cluster import ORCHESTR8
+from tests.cluster.dashboard import app_form as form
 from tests.cluster.dashboard.browser import HOSTILE, HOSTILE_SHOWN
 from tests.cluster.dashboard.people import MEMBER_BINDING
 from tests.cluster.dashboard.workload_pages import button, expect_refused, fact, row
@@ -137,15 +138,14 @@ def test_restricted_users_are_told_what_they_lack(visit):
         (member, "access", "permission to list rolebindings"),
         (member, "settings", "permission to list clustersettings"),
         (member, "images", "the pods that you can see"),
-        (member, "deploy", "Click Preview"),
+        (member, "deploy", "Container image"),
     ):
         tab.go(page)
         expect(tab.page.locator("main")).to_contain_text(text)
     member.page.get_by_role("textbox", name="Image").fill("localhost/restricted:1")
-    member.page.get_by_label("Port").fill("80")
-    button(member.page, "Preview").click()
-    expect(button(member.page, "Deploy")).to_be_enabled()
-    member.page.get_by_label("Host name").fill("restricted.test")
-    expect(button(member.page, "Deploy")).to_have_count(0)
-    button(member.page, "Preview").click()
+    member.page.get_by_label("Port", exact=True).fill("80")
+    expect(button(form.review(member), "Deploy")).to_be_enabled()
+    button(member.page, "Back to the form").click()
+    form.add_row(member, "domain", {"Host name": "restricted.test"})
+    form.review(member)
     expect(member.page.get_by_role("alert")).to_contain_text("permission to enable it: ask an administrator")

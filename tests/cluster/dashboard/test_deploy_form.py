@@ -268,3 +268,38 @@ def test_advice_for_the_command_line_is_given_in_the_words_of_the_form(visit):
     }
     script = "async (texts) => texts.map((await import('/ui/components/deploy/words.js')).inFormWords)"
     assert visit("member").page.evaluate(script, list(texts)) == list(texts.values())
+
+
+def test_secret_variables_of_a_failed_form_stay_with_their_author(outside, people):
+    here, path = outside.here, f"/orchestr8/v1/app-forms/{outside.here.name}/shop"
+
+    def submit(who, change, **more):
+        base = people[who].get(f"{path}?correct=true")["spec"]
+        body = {"base": base, "spec": base | change, "isCorrection": True, **more}
+        token = people[who].request("POST", f"{path}/review", body, timeout_seconds=60)["token"]
+        people[who].request("POST", path, body | {"reviewed": token}, timeout_seconds=60)
+        return until("the release has ended", read, holds=has_ended, seconds=180)["status"]["currentRelease"]["phase"]
+
+    def read():
+        return people["viewer"].get(f"/apis/ops.orchestr8.io/v1/namespaces/{here.name}/applications/shop")
+
+    def has_ended(app):
+        release = app["status"]["currentRelease"]
+        return release.get("generation") == app["metadata"]["generation"] and release["phase"] in (
+            "Failed",
+            "Succeeded",
+        )
+
+    outside.cli("deploy", "--name=shop", "--port=8080", "--image", WEB)
+    typo = {"source": {"image": f"{REGISTRY}/web:typo"}}
+    assert submit("member", typo, secretVariables={"TOKEN": "sesame"}) == "Failed"
+    assert "sesame" not in str(read()) and "TOKEN" not in str(read())
+    names = {who: people[who].get(f"{path}?correct=true")["secretVariables"] for who in ("member", "admin")}
+    assert names == {"member": ["TOKEN"], "admin": []}
+    with pytest.raises(Refused, match="cannot"):
+        people["viewer"].get(path)
+    outside.cli("patch", "app/shop", "--type=merge", '--patch={"spec":{"env":{"MODE":"red"}}}')
+    until(
+        "the edit is released", lambda: str(here.get("Deployment", "shop")["spec"]), holds=lambda text: "MODE" in text
+    )
+    assert "TOKEN" not in str(here.get("Deployment", "shop")) and "typo" not in str(here.get("Deployment", "shop"))

@@ -1,23 +1,15 @@
 // Shows one application: its workloads, releases, logs, variables, domains, databases and backups.
 
-import { action, api, command, dialog, empty, facts, go, h, href, notice, path, section, tabs } from "../../lib/ui.js";
-import { databaseList } from "../database_list.js";
+import { action, api, command, dialog, go, h, href, notice, path, tabs } from "../../lib/ui.js";
 import { webhookButton } from "../deploy/branch.js";
 import { formButton } from "../deploy/links.js";
 import { named, problemsOf, redrawPage } from "../object_parts.js";
 import { rollBackApplicationButton } from "../past/buttons.js";
 import { targetOf } from "../past/request.js";
-import { pastTimeline } from "../past/timeline.js";
-import { variableList } from "../workload_variables.js";
-import { volumesView } from "../workload_volumes.js";
 import { activityPanel } from "./activity.js";
-import { deletedApplication } from "./deleted.js";
-import { domainsTab } from "./domains.js";
 import { LiveApplication } from "./live.js";
-import { logsTab } from "./logs.js";
 import { overviewTab } from "./overview.js";
-import { releasesTab } from "./releases.js";
-import { APPLICATION, atRiskOf, lastBackupOf, notBackedUp } from "./summary.js";
+import { APPLICATION } from "./summary.js";
 
 /** @param {Page} page */
 export default async function (page) {
@@ -37,6 +29,7 @@ export default async function (page) {
   app.watch(() => app.exists === exists || redrawPage());
   if (!exists) {
     const missing = notice("idle", `Application ${name} was not found in namespace ${namespace}.`, instead);
+    const { deletedApplication } = await import("./deleted.js");
     return (await deletedApplication(page, app)) ?? missing;
   }
 
@@ -46,21 +39,22 @@ export default async function (page) {
     rollBackApplicationButton(app),
     deleteButton(app),
   );
+  // Only the first tab is loaded with the page.
   const all = {
-    Overview: overviewTab,
-    Releases: releasesTab,
-    Timeline: () => pastTimeline(page, targetOf(app)),
-    Logs: logsTab,
-    Variables: variablesTab,
-    Domains: domainsTab,
-    Databases: databasesTab,
-    Backups: backupsTab,
+    Overview: () => overviewTab(app, page),
+    Releases: async () => (await import("./releases.js")).releasesTab(app, page),
+    Timeline: async () => (await import("../past/timeline.js")).pastTimeline(page, targetOf(app)),
+    Logs: async () => (await import("./logs.js")).logsTab(app, page),
+    Variables: async () => (await import("./variables.js")).variablesTab(app),
+    Domains: async () => (await import("./domains.js")).domainsTab(app, page),
+    Databases: async () => (await import("./data.js")).databasesTab(app, page),
+    Backups: async () => (await import("./data.js")).backupsTab(app, page),
   };
   return [
     activityPanel(app, page),
     await problemsOf(page, (subject) => subject.namespace === namespace && isPart(app, subject)),
     tabs(
-      Object.entries(all).map(([label, draw]) => ({ label, draw: () => draw(app, page) })),
+      Object.entries(all).map(([label, draw]) => ({ label, draw })),
       page,
     ),
   ];
@@ -83,48 +77,13 @@ function deleteButton(app) {
   return action("Delete", { need, run, danger: true });
 }
 
+/** The application's own problem is left out, because the Overview shows it as its health. */
 function isPart({ metadata, status: { workloads = [], databases = [], claims = [] } }, { kind, name }) {
   const names = {
-    application: [metadata.name],
     source: [metadata.name],
     ingress: [metadata.name, `${metadata.name}-ingress`],
     deployment: databases,
     persistentvolumeclaim: claims,
   };
   return [...workloads, ...(names[kind] ?? []).map((each) => `${kind}/${each}`)].includes(`${kind}/${name}`);
-}
-
-function variablesTab(app) {
-  const card = (workload) => section(`${workload.kind} ${workload.metadata.name}`, variableList(workload));
-  return app.view(
-    () => app.workloads.map(({ metadata }) => [metadata.uid, metadata.generation]),
-    () => [
-      formButton("Edit variables", app.metadata, { section: "variables" }),
-      app.workloads.length ? app.workloads.map(card) : empty("There are no workloads yet."),
-    ],
-  );
-}
-
-async function databasesTab(app, page) {
-  const { namespace, name } = app.metadata;
-  const none = `${name} uses no managed database.`;
-  const { list, isDatabase, warning } = await databaseList(page, namespace, none);
-  app.watch(() => list.show(app.databases.filter(isDatabase)));
-  const edit = !app.spec.source?.compose && formButton("Edit databases", app.metadata, { section: "data" });
-  return [app.databases.length > 0 && warning, list, edit];
-}
-
-async function backupsTab(app, page) {
-  const volumes = await volumesView(page, app.metadata.namespace, ({ claimName }) => claimName);
-  const none = empty(`${app.metadata.name} has no volumes, so there is nothing to back up.`);
-  app.watch(() => {
-    volumes.showWorkloads([...app.workloads, ...app.databases]);
-    none.hidden = app.status.claims?.length > 0 || app.status.unprotected?.length > 0;
-  });
-  // Unlike the table's details, the status is readable without cluster-wide access.
-  const last = app.view(
-    () => app.status,
-    () => facts([["Last backup", none.hidden && lastBackupOf(app)], ["At risk", atRiskOf(app)], notBackedUp(app)]),
-  );
-  return section("Volumes", last, volumes, none);
 }

@@ -1,6 +1,7 @@
 // The health of an application with its cause, and the places in the dashboard that lead on from there.
 
 import { age, command, h, href, status } from "../../lib/ui.js";
+import { inFormWords } from "../deploy/words.js";
 import { muted } from "../object_parts.js";
 import { healthOf } from "./summary.js";
 
@@ -48,9 +49,11 @@ export function healthView(app) {
 function remedyView(remedy) {
   if (remedy.startsWith("orchestr8 "))
     return h("details", { "data-key": "remedy" }, h("summary", "On the command line"), command(remedy));
-  const advice = remedy
-    .replace(/\. If it is still starting, see: .*/, "")
-    .replace(/^deploy with --port /, "edit the application, and set its port to ");
+  const advice = inFormWords(
+    remedy
+      .replace(/\. If it is still starting, see: .*/, "")
+      .replace(/^deploy with --port /, "edit the application, and set its port to "),
+  );
   return h(
     "p",
     h("strong", "Next: "),

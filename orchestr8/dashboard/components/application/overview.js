@@ -64,11 +64,12 @@ const diskUseKey = (volume) => bytes(diskBytes([volume]));
 function releaseFacts(app, revisions) {
   const { urls = [], version, currentRelease, lastGoodRelease } = app.status;
   const isGood = currentRelease?.operation === lastGoodRelease?.operation;
+  const isRunning = !app.status.heldFor || currentRelease?.phase === "Succeeded"; // the spec may hold a failed change
   return facts([
     ["URL", urls.length ? h("div", { class: "row urls" }, urls.map(urlLink)) : muted("none")],
     ["Version", version && h("span", { class: "mono" }, version)],
-    ["Source", sourceOf(app)],
-    ["Release command", app.spec.releaseCommand && h("code", app.spec.releaseCommand)],
+    ["Source", isRunning && sourceOf(app)],
+    ["Release command", isRunning && app.spec.releaseCommand && h("code", app.spec.releaseCommand)],
     ["Latest release", currentRelease && releaseLine(app, currentRelease, revisions)],
     ["Last good release", !isGood && lastGoodRelease && releaseLine(app, lastGoodRelease, revisions)],
   ]);
@@ -93,5 +94,6 @@ function sourceOf({ metadata: { namespace, name }, spec }) {
   const place = git
     ? objectLink("Source", namespace, name, `${git.branch || "the default branch"} of ${git.url}`)
     : upload?.repository || upload?.directory;
+  if (upload?.pasted) return "Pasted Compose file";
   return image ? `Image ${image}` : [compose ? "Compose project" : "Dockerfile", place && [" in ", place]];
 }
