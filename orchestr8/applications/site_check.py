@@ -67,7 +67,8 @@ def check_host_is_free(report: Document, host: str, ingress: str, guards: Collec
 
 def ingress_is_disabled() -> Forbidden:
     return Forbidden(
-        "Ingress is disabled, and you do not have permission to enable it: ask an administrator to run "
+        "Ingress is disabled, and you do not have permission to enable it: ask an administrator to turn it on in "
+        "the dashboard's Settings, or to run "
         """`orchestr8 patch clustersettings cluster --type merge -p '{"spec":{"ingress":{"enabled":true}}}'`"""
     )
 

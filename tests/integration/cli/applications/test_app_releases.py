@@ -45,7 +45,7 @@ def test_release_has_only_the_rights_and_quota_of_its_requester(admin: Cli) -> N
     build = {"node": "w1", "params": {"podUid": "", "context": "sha256:0", "dockerfile": "FROM a"}}
     assert "cannot create resource" in release(member, "default", {})
     assert "must have the form localhost/shop/" in release(member, "shop", {}, build=build)
-    assert "ask an administrator to run" in release(member, "shop", {"port": 80, "host": "web.example.org"})
+    assert "ask an administrator to turn" in release(member, "shop", {"port": 80, "host": "web.example.org"})
     admin.ok("create quota small -n shop --hard services=0")
     assert "exceeded quota" in release(member, "shop", {"port": 80})
     assert not admin.ok("get deploy,svc -n shop -o name")

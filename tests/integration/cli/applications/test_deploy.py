@@ -79,7 +79,7 @@ def test_dry_run_prints_the_objects_and_changes_nothing(admin: Cli, tmp_path: Pa
 def test_editor_is_told_who_can_enable_ingress(admin: Cli) -> None:
     admin.ok('patch clustersettings cluster --type merge -p {"spec":{"ingress":{"enabled":false}}}')
     member, before = Cli(None, admin.home / "member", admin.home), state(admin)
-    fails(member, "deploy --image a --port 80 --host a.example.org -n shop", 5, "ask an administrator to run")
+    fails(member, "deploy --image a --port 80 --host a.example.org -n shop", 5, "ask an administrator to turn")
     fails(member, "certificate ingress-ca a.example.org -n default", 5)
     assert state(admin) == before
 
