@@ -35,7 +35,7 @@ class FormValues(_Fields, frozen=True):
 
 
 class FormSubmission(_Fields, frozen=True):
-    """Only the difference between ``base``, which the form has shown, and ``spec`` applies. A new one has no base.
+    """Only the difference from the values that the form has ``shown`` applies. A new application has none.
 
     - ``secret_variables``: the new values, or None to remove a variable. ``env_file`` is a pasted file with more.
     - ``build_args``, ``compose_file``: None keeps the earlier ones.
@@ -44,8 +44,7 @@ class FormSubmission(_Fields, frozen=True):
     """
 
     spec: ApplicationSpec
-    base: ApplicationSpec | None = None
-    is_correction: bool = False
+    shown: FormValues | None = None
     secret_variables: Annotated[dict[str, _Text | None], msgspec.Meta(max_length=VARIABLES_MAX)] = {}
     env_file: _Text = ""
     build_args: Annotated[dict[str, _Text], msgspec.Meta(max_length=100)] | None = None
@@ -62,11 +61,11 @@ class PlannedEffect(msgspec.Struct, frozen=True):
 
 
 class FormReview(_Fields, frozen=True):
-    """``before`` is what runs. ``variables`` says for each changed secret variable whether it is set or removed."""
+    """``before`` is what runs. ``variables`` has the secret variables that change."""
 
     before: ApplicationSpec
     after: ApplicationSpec
-    variables: dict[str, bool]
+    variables: dict[str, Literal["added", "replaced", "removed"]]
     effects: list[PlannedEffect]
     warnings: list[str]
     steps: list[PreviewStep]

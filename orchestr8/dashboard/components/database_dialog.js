@@ -42,7 +42,7 @@ export async function createDatabase(namespaces, preferredNamespace) {
     release.element,
   ];
   const attempted = new Set(); // a failed attempt leaves its objects, which a corrected one takes over
-  const run = async () => {
+  const create = async () => {
     const texts = Object.fromEntries(Object.entries(inputs).map(([key, each]) => [key, each.value.trim()]));
     const database = {
       ...texts,
@@ -59,8 +59,11 @@ export async function createDatabase(namespaces, preferredNamespace) {
       [`Database ${texts.name} is ready.`, ...warnings.map(inFormWords)].join("\n"),
       warnings.length ? "warn" : "ok",
     );
+    return texts.name;
   };
-  return (await dialog({ title: "Create database", body, submit: "Create", run })) ? inputs.name.value.trim() : "";
+  let created = Promise.resolve("");
+  await dialog({ title: "Create database", body, submit: "Create", run: () => (created = create()) });
+  return created.catch(() => ""); // the release goes on if the dialog is closed, which reports a failure itself
 }
 
 /** `element` shows the progress, or the log of a failure. */

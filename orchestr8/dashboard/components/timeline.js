@@ -7,6 +7,18 @@ const PAGE_ENTRIES = 50;
 const MAX_ENTRIES = 500; // limit for an open page; older entries can be loaded again
 const FILTERS = { "": "All", changes: "Changes", deletions: "Deletions", warnings: "Warnings" };
 const APPLICATIONS = "applications.ops.orchestr8.io";
+const PART_KINDS = [
+  "Deployment",
+  "DaemonSet",
+  "Job",
+  "CronJob",
+  "Service",
+  "Ingress",
+  "NetworkPolicy",
+  "Secret",
+  "ConfigMap",
+];
+const PARTS_MS = 10_000; // the filter "All" still shows what another deletion in this time has hidden
 const GOOD = new Set(["Complete", "Healthy", "Ready"]);
 
 /**
@@ -72,7 +84,7 @@ export async function timeline(subject, page, { revisionsOnly = false } = {}) {
   }
 
   function draw() {
-    const days = [...Map.groupBy(entries, (each) => dayOf(each.time))];
+    const days = [...Map.groupBy(only === "deletions" ? withoutParts(entries) : entries, (each) => dayOf(each.time))];
     for (const button of filters) button.ariaPressed = String(button.dataset.key === only);
     fill(
       list,
@@ -124,6 +136,18 @@ export function subjectOf([given, resource, name]) {
 export function historyPath(route, { resource, namespace, name }, query) {
   const given = Object.entries({ resource, namespace, name, ...query }).filter(([, value]) => value);
   return `/orchestr8/v1/history/${route}?${new URLSearchParams(given)}`;
+}
+
+/** The deletion of an application stands for that of its objects, which return with it. Claims come separately. */
+function withoutParts(deletions) {
+  const applications = deletions.filter(({ resource }) => resource === APPLICATIONS);
+  const isPart = ({ kind, namespace, author, time }) =>
+    PART_KINDS.includes(kind) &&
+    applications.some((each) => {
+      const lateMs = Date.parse(time) - Date.parse(each.time);
+      return each.namespace === namespace && each.author === author && lateMs >= 0 && lateMs <= PARTS_MS;
+    });
+  return deletions.filter((each) => !isPart(each));
 }
 
 function dayOf(time) {

@@ -18,7 +18,8 @@ const TONES = { Working: "ok", Idle: "idle", Paused: "warn", Failing: "bad", Unu
 
 /** @param {Page} page */
 export default async function (page) {
-  const { namespace } = page;
+  // The start page leads here for the cluster's channels, which must not change the selected namespace.
+  const namespace = page.query.has("cluster") ? CLUSTER_NAMESPACE : page.namespace;
   const secrets = (verb, where, name) => ({ verb, kind: "Secret", namespace: where, name });
   const pathOf = (channel) => `${PATH}/${encodeURIComponent(channel.namespace)}/${encodeURIComponent(channel.name)}`;
   const outcome = h("div", { role: "alert" });

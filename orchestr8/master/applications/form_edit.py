@@ -6,7 +6,7 @@ import hashlib
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from typing import NoReturn
+from typing import Literal, NoReturn
 
 import msgspec
 from msgspec.structs import replace
@@ -15,7 +15,7 @@ from orchestr8.api.application import API_VERSION, KIND, ApplicationSpec, Compos
 from orchestr8.api.encoding import codec
 from orchestr8.api.operation import EARLIER_DATA
 from orchestr8.applications.edited_fields import changed_fields, with_fields
-from orchestr8.applications.form import FormReview, FormSubmission, PlannedEffect, variable_causes
+from orchestr8.applications.form import FormReview, FormSubmission, FormValues, PlannedEffect, variable_causes
 from orchestr8.applications.git_release import names_project
 from orchestr8.applications.hosts import HostChange
 from orchestr8.applications.names import object_name
@@ -53,7 +53,7 @@ class FormEdit:
 
     def __init__(self, deps: ApiDeps, api: RequesterApi, name: str, form: FormSubmission) -> None:
         self._deps, self._api, self._name, self._form = deps, api, name, form
-        self._start = FormStart(api, name, wants_correction=form.is_correction)
+        self._start = FormStart(api, name, wants_correction=bool(form.shown and form.shown.is_correction))
         self._seen, self._live = self._start.seen, self._start.seen.spec
         self._spec, self._unshown = form.spec, UnshownOptions()
         self._variables = dict[str, str | None]()
@@ -64,11 +64,12 @@ class FormEdit:
         """Raises Invalid, whose causes name the fields of the form."""
         form, earlier = self._form, self._start.unshown
         self._check_identity()
-        if form.base is not None:
+        if form.shown is not None:
             try:
-                self._spec = with_fields(self._start.spec, form.spec, changed_fields(form.base, form.spec))
+                self._spec = with_fields(self._start.spec, form.spec, changed_fields(form.shown.spec, form.spec))
             except msgspec.ValidationError as error:
                 raise Conflict(f"someone else has changed {self._name} meanwhile: open its form again") from error
+            await self._check_whole_texts(form.shown)
         self._variables = {**earlier.variables, **form.secret_variables, **self._read_env_file()}
         self._unshown = UnshownOptions(
             variables=self._variables,
@@ -104,7 +105,7 @@ class FormEdit:
         return FormReview(
             before=synchronized(self._start.spec, live) if seen.workloads else ApplicationSpec(),
             after=spec,
-            variables={name: text is not None for name, text in self._variables.items()},
+            variables=await self._changed_variables(),
             effects=effects,
             warnings=[*preview.warnings, *self._unused_variables()],
             steps=preview.steps,
@@ -129,13 +130,22 @@ class FormEdit:
     def _check_identity(self) -> None:
         """A new application never replaces one that has its name."""
         exists = self._start.app or self._seen.workloads or self._seen.source
-        if self._form.base is None and exists:
+        if self._form.shown is None and exists:
             message = (
                 f"{self._name} already exists in {self._api.namespace}: choose another name, or change it on its page"
             )
             _refuse(Cause("metadata.name", message))
-        if self._form.base is not None and self._start.app is None:
+        if self._form.shown is not None and self._start.app is None:
             raise NotFound(f"application {self._name} has been deleted")
+
+    async def _check_whole_texts(self, shown: FormValues) -> None:
+        """These fields are replaced as a whole, which would discard a change that the form has not shown."""
+        form, present = self._form, await self._start.values()
+        problem = "it has changed since you opened this form: copy your changes, reload the page and make them again"
+        if form.compose_file is not None and shown.compose_file != present.compose_file:
+            _refuse(Cause("composeFile", problem))
+        if form.build_args is not None and shown.build_args != present.build_args:
+            _refuse(Cause("buildArgs", problem))
 
     def _read_env_file(self) -> dict[str, str]:
         try:
@@ -203,6 +213,18 @@ class FormEdit:
             port = app.port or (None if self._seen.workloads or not app.host else _ANY_PORT)
             app = replace(app, image=self._seen.image or "unbuilt", port=port)
         return replace(request, application=app)
+
+    async def _changed_variables(self) -> dict[str, Literal["added", "replaced", "removed"]]:
+        old, new = self._start.released_secrets(), self._variables
+        if self._pasted is not None:
+            with suppress(NotFound, BadRequest):
+                old = dict((await read_pasted(self._api, self._live.source) or PastedFile("", {})).variables)
+            new = {**dict.fromkeys(old), **self._pasted.variables}
+        return {
+            name: "removed" if text is None else "replaced" if name in old else "added"
+            for name, text in new.items()
+            if text != old.get(name)
+        }
 
     def _unused_variables(self) -> Iterator[str]:
         if (pasted := self._pasted) and "env_file" not in pasted.text:

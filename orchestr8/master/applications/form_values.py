@@ -54,15 +54,12 @@ class FormStart:
         pasted = None
         with suppress(NotFound, BadRequest):  # the user can paste it again
             pasted = await read_pasted(self._api, self.spec.source)
-        names = {*pasted.variables} if pasted else self._released_secret_names()
+        names = {*pasted.variables} if pasted else {*self.released_secrets(), *self._unreleased_secret_names()}
         names = {name for name in (*names, *self.unshown.variables) if self.unshown.variables.get(name, "") is not None}
-        args = self.unshown.build_args
-        if args is None and self.seen.branch and self._may_read_secrets:
-            args = self.seen.branch.build.args
         return FormValues(
             spec=self.spec,
             secret_variables=sorted(names - {*self.spec.env, *self.spec.databases}),
-            build_args=args or {},
+            build_args=self.build_args,
             compose_file=pasted.text if pasted else "",
             is_correction=self.is_correction,
         )
@@ -71,20 +68,36 @@ class FormStart:
     def _may_read_secrets(self) -> bool:
         return self._api.may(Attributes("get", resource="secrets", namespace=self._api.namespace))
 
-    def _released_secret_names(self) -> set[str]:
+    @property
+    def build_args(self) -> dict[str, str]:
+        if self.unshown.build_args is None and self.seen.branch and self._may_read_secrets:
+            return self.seen.branch.build.args or {}
+        return self.unshown.build_args or {}
+
+    def released_secrets(self) -> dict[str, str]:
+        """Return the secret variables of a container or a pushed project, if the user may read them."""
         seen = self.seen
-        if not self._may_read_secrets:
+        if seen.branch and seen.project and self._may_read_secrets:
+            app = seen.branch.release.application
+            return (app.env_file or {}) | app.secret_env | app.env
+        if seen.deployment is None or not self._may_read_secrets:
+            return {}
+        found = self._data_of(seen.deployment.spec.template.metadata.annotations.get(OWN_SECRET, ""))
+        for each in main_container(codec.to_builtins(seen.deployment)).get("env", ()):
+            holder = each.get("valueFrom", {}).get("secretKeyRef", {})
+            if holder.get("name", "").startswith(seen.name + VALUES_INFIX):
+                found[each["name"]] = self._data_of(holder["name"]).get(holder["key"], "")
+        return found
+
+    def _data_of(self, name: str) -> dict[str, str]:
+        secret = self.seen.view.get(Secret, self.seen.namespace, name)
+        return {key: value.decode(errors="replace") for key, value in secret.data.items()} if secret else {}
+
+    def _unreleased_secret_names(self) -> set[str]:
+        """Return those of the user's own first release, if it has failed before it created a workload."""
+        seen = self.seen
+        if seen.workloads:
             return set()
-        if seen.deployment is not None:
-            own = seen.deployment.spec.template.metadata.annotations.get(OWN_SECRET, "")
-            secret = seen.view.get(Secret, seen.namespace, own)
-            variables = main_container(codec.to_builtins(seen.deployment)).get("env", ())
-            holders = {each["name"]: each.get("valueFrom", {}).get("secretKeyRef", {}) for each in variables}
-            prefix = seen.name + VALUES_INFIX
-            hidden = (name for name, each in holders.items() if each.get("name", "").startswith(prefix))
-            return {*hidden, *(secret.data if secret else ())}
-        if seen.branch and seen.project:
-            return {*secret_names(seen.branch.release), *seen.branch.release.application.env}
         if seen.branch and seen.source:
             is_own = seen.source.owner.is_same_user(self._api.identity.user, seen.view)
             return secret_names(seen.branch.release) if is_own else set()

@@ -13,7 +13,7 @@ from orchestr8.master.storage.restore_points.claims import (
     list_snapshots,
     snapshot_claims,
 )
-from orchestr8.master.storage.restore_points.notes import build_note
+from orchestr8.master.storage.restore_points.notes import BEFORE_IMPORT, build_note
 
 _SNAPSHOT_SECONDS = 15.0
 
@@ -26,7 +26,7 @@ async def take_restore_point(deps: ApiDeps, deployment: Deployment, database: ob
         return ""
     with extend_deadline(2 * _SNAPSHOT_SECONDS):
         held, _ = await list_snapshots(deps, own, _SNAPSHOT_SECONDS)
-        note = build_note(view, deployment, deps.clock.now(), held.values())
+        note = build_note(view, deployment, deps.clock.now(), held.values()) | {BEFORE_IMPORT: "true"}
         point, failures = await create_snapshots(deps, own, note, _SNAPSHOT_SECONDS)
     if failures:
         raise BadRequest(f"cannot take a restore point: {describe_failures(failures)}")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import NamedTuple
@@ -18,8 +19,10 @@ from orchestr8.applications.boundary import WORKLOAD_KINDS
 from orchestr8.applications.databases.objects import Database
 from orchestr8.applications.databases.upgrade import serving
 from orchestr8.applications.followers import FOLLOWS, updated_follower
-from orchestr8.applications.objects import Document, annotations_of
+from orchestr8.applications.hosts import ingress_hosts
+from orchestr8.applications.objects import Document, annotations_of, set_annotation
 from orchestr8.applications.rollback import restored_template
+from orchestr8.applications.variables import PUBLIC_VARIABLES, VARIABLES_DIGEST
 from orchestr8.applications.version_names import version_name
 from orchestr8.errors import Conflict, Unavailable
 from orchestr8.manifests import diff
@@ -45,6 +48,8 @@ class ObjectChange(NamedTuple):
     def describe(self) -> str:
         if self.live and self.body:
             return f"{label_of(self.key)}: {describe_change(resumed(self.live), self.body) or 'starts again'}"
+        if self.live and self.key.kind == "Ingress" and (hosts := _describe_hosts(ingress_hosts(self.live), [])):
+            return f"{label_of(self.key)} is deleted: {hosts}"
         return f"{label_of(self.key)} is {'deleted' if self.live else 'created again'}"
 
     async def send(self, api: RequesterApi, *, dry_run: bool = False) -> None:
@@ -93,7 +98,26 @@ def describe_change(before: Document, after: Document) -> str:
     if before["kind"] in WORKLOAD_KINDS and images_in(before) != images_in(after):
         old, new = document_version(before), document_version(after)
         return f"{old} → {new}" if old != new else f"another build of {new}"
-    return diff.summary(before, after, names_variables=True)
+    if before["kind"] == "Ingress" and (hosts := _describe_hosts(ingress_hosts(before), ingress_hosts(after))):
+        return hosts
+    summary = diff.summary(_without_records(before), _without_records(after), names_variables=True)
+    return summary or (diff.summary(before, after) and "the values of its variables")
+
+
+def _describe_hosts(old: list[str], new: list[str]) -> str:
+    changes = [f"{each} is no longer served" for each in old if each not in new]
+    changes += (f"{each} is served" for each in new if each not in old)
+    return "; ".join(changes + [f"{each} is the main name" for each in new[:1] if each in old[1:]])
+
+
+def _without_records(document: Document) -> Document:
+    """These annotations only follow from the variables, and mean nothing to a reader."""
+    if document["kind"] != "Deployment":
+        return document
+    result = copy.deepcopy(document)
+    for name in (VARIABLES_DIGEST, PUBLIC_VARIABLES):
+        set_annotation(result["spec"]["template"], name, "")
+    return result
 
 
 def document_version(workload: Document) -> str:

@@ -37,7 +37,7 @@ from orchestr8.master.storage.restore_points.claims import claims_of_point
 from orchestr8.store.command import Key
 
 RELEASE, CHANGE, DELETION = "release", "change", "deletion"
-RESTORE_POINT, ROLLBACK, RESTORE = "restore point", "rollback", "restore"
+RESTORE_POINT, ROLLBACK, RESTORE, IMPORT = "restore point", "rollback", "restore", "import"
 _CHANGES_MAX = 200
 _OPERATION_MAX = dt.timedelta(hours=1)  # between a restore point and the writes that it precedes
 
@@ -103,7 +103,8 @@ async def read_timeline(api: RequesterApi, target: Scope) -> list[TimelineEntry]
         api.warn(*(f"cannot list the snapshots of {each.unread}" for each in versions.values() if each.is_unreachable))
         own = [versions[each] for each in boundary.claims]
         rows = _with_points(
-            [*rows, *_restore_rows(api, subject, boundary.databases, own)], _point_rows(api, subject, versions)
+            [*rows, *_restore_rows(api, subject, boundary.databases, own), *_import_rows(own)],
+            _point_rows(api, subject, versions),
         )
         rows += _snapshot_rows(own)
     return sorted(_without_parts_of_deletion(rows), key=lambda each: each.time, reverse=True)
@@ -258,6 +259,13 @@ def _restore_rows(
             rows.append(TimelineEntry(version.at, RESTORE, f"claim {version.entry.origin.claim} was restored", to))
     oldest = api.deps.clock.now() - dt.timedelta(seconds=REWIND_SECONDS)
     return [each for each in rows if each.time > oldest]
+
+
+def _import_rows(versions: Iterable[ClaimVersions]) -> Iterator[TimelineEntry]:
+    for each in (each for found in versions for each in found.snapshots if notes.BEFORE_IMPORT in each.note):
+        if scope := notes.recorded_scope(each):
+            text = f"an import into database {scope.name} began"
+            yield TimelineEntry(notes.taken_at(each), IMPORT, text, each.id, database=scope.name)
 
 
 def _snapshot_rows(versions: Iterable[ClaimVersions]) -> Iterator[TimelineEntry]:

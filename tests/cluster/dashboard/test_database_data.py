@@ -13,7 +13,8 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.cluster.api import Refused, until
-from tests.cluster.dashboard.workload_pages import button, go_back, row
+from tests.cluster.dashboard import app_form as form
+from tests.cluster.dashboard.workload_pages import button, go_back, open_tab, row
 from tests.cluster.data import database_images
 from tests.cluster.data.database_images import NEW_POSTGRES, OLD_POSTGRES
 from tests.cluster.data.databases import Databases
@@ -98,6 +99,29 @@ def test_dump_is_imported_exported_and_undone(visit, here, tmp_path: Path):
     expect(result).to_have_count(0)
     go_back(tab, "Undo", re.compile("db"))
     assert here.shell("-Atc", "select count(*) from t") == "0"
+
+
+def test_database_from_the_form_is_attached_and_its_import_is_undone_from_the_timeline(visit, here, tmp_path: Path):
+    tab = visit("admin", "deploy?namespace=accounting")
+    button(tab.page, "Create a database").click()
+    dialog = tab.page.get_by_role("dialog")
+    image = database_images.push(here.cluster, f"postgres:{OLD_POSTGRES}")
+    for label, text in {"Name": "books", "Image": image, "Version": str(OLD_POSTGRES), "Size": "1 GB"}.items():
+        dialog.get_by_label(label, exact=True).fill(text)
+    button(dialog, "Create").click()
+    button(dialog, "Close").click()
+    expect(form.form_row(tab, "books")).to_be_visible(timeout=_WORK_MS)
+    form.deploy(tab, {"Image": WEB, "Name": "ledger"})
+    assert "@books" in here.run("exec", "deploy/ledger", "--", "sh", "-c", "echo $DATABASE_URL")
+
+    count = ("database", "shell", "books", "--", "-Atc", "select count(*) from pg_tables where tablename = 't'")
+    (dump := tmp_path / "dump.sql").write_text("CREATE TABLE t (a text);\n")
+    here.run("database", "import", "books", str(dump))
+    assert here.run(*count).strip() == "1"
+    open_tab(tab, "Timeline")
+    button(row(tab, "Timeline", "an import into database books"), "Undo").click()
+    go_back(tab, "Undo", re.compile("books"))
+    assert here.run(*count).strip() == "0"
 
 
 def test_dumps_need_the_permission_to_exec_and_obey_its_policies(cluster, people, here):

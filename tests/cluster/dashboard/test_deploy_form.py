@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 from playwright.sync_api import expect
 
@@ -127,6 +129,7 @@ def test_container_lives_its_whole_life_in_the_form(outside, visit):
     tab.check_accessibility()
     form.edit(tab)
     expect(form.review(tab, {"Health path": "/"})).to_contain_text("This change waits for release-shop-")
+    expect(page.get_by_role("table", name="Settings")).not_to_contain_text("PASSWORD")
     button(page, "Deploy").click()
     assert "Point shop.lab at" in form.expect_result(tab)
     outside.expect_site("shop.lab", "web:1")
@@ -217,12 +220,20 @@ def test_pasted_project_keeps_its_file_and_gets_domains_and_secrets(outside, vis
     outside.expect_site("blog.lab", "apple")
     assert outside.printed("front", "$TOKEN") == f"{PASSWORD}\nmore"
 
+    other = visit("admin", f"deploy/{here.name}/blog")
+    form.edit(tab)
+    form.deploy(tab, {"Content of the Compose file": f"{COMPOSE}# mine\n"})
+    form.expect_field_error(
+        other, "composeFile", "has changed", {"Content of the Compose file": f"{COMPOSE}# theirs\n"}
+    )
+    other.page.close()
+
     form.edit(tab)
     form.start(tab, {"Content of the Compose file": COMPOSE.replace("mkdir", "echo no such table; exit 3; mkdir")})
     expect(form.activity(tab)).to_contain_text("no such table", timeout=form.RELEASE_MS)
     form.expect_result(tab, "has failed")
     form.edit(tab)
-    expect(page.get_by_label("Content of the Compose file")).to_have_value(COMPOSE)
+    expect(page.get_by_label("Content of the Compose file")).to_have_value(f"{COMPOSE}# mine\n")
     form.form_row(tab, "WORD").get_by_label("Value").fill("pear")
     form.deploy(tab)
     outside.expect_site("blog.lab", "pear")
@@ -253,6 +264,11 @@ def test_uploaded_project_changes_its_domains_without_its_files(outside, visit, 
     form.deploy(tab)
     outside.expect_site("docs.lab", "plum")
     outside.expect_site("wiki.lab", 308)
+    open_tab(tab, "Domains")
+    expect(row(tab, "Domains", "wiki.lab")).to_contain_text(re.compile("Redirects to docs.lab.*not trusted"))
+    open_tab(tab, "Timeline")
+    button(row(tab, "Timeline", "docs.lab is served"), "Rewind to before").click()
+    expect(tab.page.get_by_role("dialog")).to_contain_text("docs.lab is no longer served")
     assert [each["metadata"]["uid"] for each in here.objects("Pod")] == pods
 
 
@@ -263,6 +279,7 @@ def test_advice_for_the_command_line_is_given_in_the_words_of_the_form(visit):
         "web is paused: orchestr8 rollout resume deploy/web -n a": "web is paused",
         "B has no effect. To remove it: orchestr8 set env deploy/a.b -n a B-": "B has no effect.",
         "web failed. See `orchestr8 why deploy/web`. It keeps running.": "web failed. It keeps running.",
+        "Its data remains. For the restore point: orchestr8 rollout history app/a": "Its data remains.",
         "orchestr8 why deploy/web -n a": "",
         "gunicorn: no such option --bind": "gunicorn: no such option --bind",
     }
@@ -274,8 +291,8 @@ def test_secret_variables_of_a_failed_form_stay_with_their_author(outside, peopl
     here, path = outside.here, f"/orchestr8/v1/app-forms/{outside.here.name}/shop"
 
     def submit(who, change, **more):
-        base = people[who].get(f"{path}?correct=true")["spec"]
-        body = {"base": base, "spec": base | change, "isCorrection": True, **more}
+        shown = people[who].get(f"{path}?correct=true")
+        body = {"shown": shown, "spec": shown["spec"] | change, **more}
         token = people[who].request("POST", f"{path}/review", body, timeout_seconds=60)["token"]
         people[who].request("POST", path, body | {"reviewed": token}, timeout_seconds=60)
         return until("the release has ended", read, holds=has_ended, seconds=180)["status"]["currentRelease"]["phase"]

@@ -68,8 +68,9 @@ async def dashboard_form(owner: Owner, site: Site, version: Version) -> Report:
 async def submit_form(owner: Owner, site: Site, fields: dict[str, Any], **more: object) -> Report:
     """Open the application's form, set these fields of its spec, review it and submit it."""
     path = f"/orchestr8/v1/app-forms/{site.namespace}/{site.app}"
-    base = json.loads((await _send(owner, "GET", path))[1]).get("spec")
-    form = {"base": base, "spec": (base or {}) | fields, **more}
+    exists, text = await _send(owner, "GET", path)
+    shown = json.loads(text) if exists else None
+    form = {"shown": shown, "spec": (shown["spec"] if shown else {}) | fields, **more}
     is_accepted, text = await _send(owner, "POST", f"{path}/review", form)
     if is_accepted:
         is_accepted, text = await _send(owner, "POST", path, form | {"reviewed": json.loads(text)["token"]})

@@ -17,7 +17,7 @@ const SUCCESS_MS = 60 * 60_000; // a failure stays as long as its operation
 const NOUNS = {
   Release: "release",
   Watch: "watch of the error rate",
-  Rewind: "return to an earlier state",
+  Rewind: "rewind",
   Restore: "restore",
   Backup: "backup",
   Move: "move",

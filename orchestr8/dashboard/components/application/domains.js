@@ -18,7 +18,10 @@ export async function domainsTab(app, page) {
   const mayRead = await may({ verb: "list", kind: "Ingress", namespace });
   const maySetUp = await may({ verb: "patch", kind: "ClusterSettings", name: "cluster" });
   const reports = new Map();
-  const checked = (draw) => (row) => (row.report ? draw(row) : status("unknown", mayRead ? "checking" : "unknown"));
+  const checked = (draw) => (row) => {
+    if (!row.report) return status("unknown", mayRead ? "checking" : "unknown");
+    return Object.keys(row.report.problems).length ? draw(row) : status("bad", "not served");
+  };
   const list = table({
     label: "Domains",
     filter: false,
@@ -53,14 +56,17 @@ export async function domainsTab(app, page) {
   return section("Domains", list, edit);
 }
 
-/** The status has the names that are served. The spec may still hold those of a failed change. */
+/** The status has the names that serve pages. The spec may still hold the names of a failed change. */
 function domainsOf({ spec, status: { urls = [] } }) {
   const [hosts, redirects] = [spec.hosts, spec.redirects].map((names = []) => names.map(normalised));
-  return urls.map((url, index) => {
-    const [host, main] = [url, urls[0]].map(hostOf);
-    const role = redirects.includes(host) ? `Redirects to ${main}` : index ? "Additional name" : "Main name";
-    return { host, url, role, isMain: index === 0, isOwn: [...hosts, ...redirects].includes(host) };
-  });
+  const served = urls.map(hostOf);
+  return [...new Set([...served, ...redirects])].map((host, index) => ({
+    host,
+    url: urls[index],
+    role: urls[index] ? (index ? "Additional name" : "Main name") : `Redirects to ${served[0]}`,
+    isMain: index === 0,
+    isOwn: [...hosts, ...redirects].includes(host),
+  }));
 }
 
 const explained = (tone, word, ...details) => [status(tone, word), details.length > 0 && h("div", muted(details))];

@@ -26,7 +26,7 @@ export function applicationGraphs(app, page) {
   const [warning, numbers] = [h("div"), h("div", { class: "scroller", tabindex: 0 })];
   const draw = (usage) => {
     const { series, timeOf, marks } = layOut(app, usage, RANGES[minutes]);
-    const named = marks.slice(-RELEASES_NAMED).map(({ label, time }) => `${label} at ${time}`);
+    const named = marks.slice(-RELEASES_NAMED).map(({ version, time }) => `${version} at ${time}`);
     const earlier = marks.length > RELEASES_NAMED ? `${marks.length - RELEASES_NAMED} earlier ones; ` : "";
     fill(
       graphs,
@@ -86,7 +86,8 @@ function layOut(app, usage, range) {
   const [skipped, clock] = [requests.length - count, timeFormat((count * stepSeconds) / 60)];
   const marks = releases.map(({ time, version }) => ({
     share: Math.min(1, (pointOf(time) - skipped) / count),
-    label: version,
+    version,
+    label: version.replace(/^[^\s:]{6,}:(?=\S+$)/, ""), // a long name of the image would leave no room for its tag
     time: clock.format(Date.parse(time)),
   }));
   const hasSite = app.status.urls?.length > 0 || usage.total.requests > 0;

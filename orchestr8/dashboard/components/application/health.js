@@ -23,8 +23,6 @@ const NEXT_STEPS = {
   VolumeFull: [{ label: "Show the volumes", query: { tab: "backups" } }],
 };
 
-const capitalized = (text) => text[0].toUpperCase() + text.slice(1);
-
 export function healthView(app) {
   const { namespace, name } = app.metadata;
   const { message, reason, remedy, since } = app.status;
@@ -39,7 +37,7 @@ export function healthView(app) {
     h(
       "dd",
       state,
-      message && h("p", /^\S*[/.]/.test(message) ? message : capitalized(message)),
+      message && h("p", inFormWords(message)),
       remedy && remedyView(remedy),
       steps.length > 0 && h("div", { class: "row" }, steps.map(link)),
     ),

@@ -1,6 +1,7 @@
 // Shows an application's recent releases and the revisions to which it can roll back.
 
 import { age, api, h, section, status } from "../../lib/ui.js";
+import { inFormWords } from "../deploy/words.js";
 import { muted } from "../object_parts.js";
 import { logButton, operationList, phaseTone } from "../operations.js";
 import { revisionsPath } from "../past/buttons.js";
@@ -34,7 +35,10 @@ export function releaseLine(app, release, revisionsByWorkload) {
     startedAt && muted([age(startedAt), " ago"]),
     operation && logButton(app.metadata.namespace, release, operation),
   ];
-  return [h("div", { class: "row" }, row), message && !app.status.message?.includes(message) && muted(message)];
+  return [
+    h("div", { class: "row" }, row),
+    message && !app.status.message?.includes(message) && muted(inFormWords(message)),
+  ];
 }
 
 /** @param {Page} page */

@@ -63,7 +63,7 @@ class ApplicationForm {
   read() {
     const spec = structuredClone(this.spec);
     if (this.kind !== sourceKind(spec)) leaveSource(spec);
-    const submission = { spec, base: this.values?.spec, isCorrection: Boolean(this.values?.isCorrection) };
+    const submission = { spec, shown: this.values };
     const active = this.parts.filter(({ element }) => !element.closest("[hidden]"));
     for (const control of active.flatMap(({ controls }) => controls)) control.apply?.(spec);
     for (const each of active.flatMap((part) => [part, ...part.controls])) each.complete?.(submission);

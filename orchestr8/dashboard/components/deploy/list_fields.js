@@ -6,6 +6,8 @@ import { select, textArea, textInput } from "../inputs.js";
 import { bind, Rows, setValue } from "./controls.js";
 
 const DATABASE = "orchestr8.io/database";
+const SSL_HINT =
+  "They accept no TLS. If the application insists on it, add the variable PGSSLMODE with the value disable.";
 const ROLES = [
   ["main", "Main name"],
   ["other", "Additional name"],
@@ -117,7 +119,7 @@ export function databasesControl({ databases = {} }, namespace) {
     };
   };
   const items = Object.entries(databases).map(([name, database]) => ({ name, database }));
-  const rows = new Rows("spec.databases", "Databases", "database", items, draw);
+  const rows = new Rows("spec.databases", "Databases", "database", items, draw, SSL_HINT);
   const create = async () => {
     const database = await createDatabase([namespace()], namespace());
     const hasEmptyRow = rows.read().some(([, chosen]) => !chosen);

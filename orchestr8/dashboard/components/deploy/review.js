@@ -25,6 +25,11 @@ const ACTIONS = {
   delete: ["bad", "Delete"],
   keep: ["idle", "Unchanged"],
 };
+const SECRET_CHANGES = {
+  added: ["", "a secret value"],
+  replaced: ["a secret value", "a new secret value"],
+  removed: ["a secret value", ""],
+};
 // The effects already say this.
 const REPEATED = /is no longer served$|: the old pod stops first/;
 
@@ -68,14 +73,14 @@ export async function changeInDialog(target, title, change) {
   const values = await readValues(target);
   const spec = structuredClone(values.spec);
   change(spec);
-  const { element, submit } = await review(target, { base: values.spec, spec }, values);
+  const { element, submit } = await review(target, { shown: values, spec }, values);
   return dialog({ title, body: element, submit: "Deploy", wide: true, run: submit });
 }
 
 /** Submits the user's failed change again, with the answer to the question that stopped it. */
 export async function repeatWith(target, answer) {
   const values = await readValues(target, true);
-  const submission = { base: values.spec, spec: values.spec, isCorrection: true, ...answer };
+  const submission = { shown: values, spec: values.spec, ...answer };
   const { element, submit } = await review(target, submission, values);
   return dialog({ title: `Deploy ${target.name} again`, body: element, submit: "Deploy", wide: true, run: submit });
 }
@@ -90,8 +95,8 @@ function changedSettings({ before, after, variables }, submission, values) {
   const names = [...new Set([before.env, after.env, variables].flatMap((each) => Object.keys(each ?? {})))].toSorted();
   const variable = (name) => {
     const [old, wanted] = [before, after].map(({ env = {} }) => (Object.hasOwn(env, name) ? env[name] || '""' : ""));
-    const wasSecret = values?.secretVariables.includes(name) && "a secret value";
-    return [`Variable ${name}`, old || wasSecret || "", variables[name] === true ? "a new secret value" : wanted];
+    const [was, is] = SECRET_CHANGES[Object.hasOwn(variables, name) ? variables[name] : ""] ?? [];
+    return [`Variable ${name}`, old || was || "", is || wanted];
   };
   const args = [values?.buildArgs, submission.buildArgs ?? values?.buildArgs].map((each) => pairsText(each ?? {}, "="));
   const rows = [...fields, ["Build arguments", ...args], ...names.map(variable)];

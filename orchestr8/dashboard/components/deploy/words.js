@@ -67,12 +67,12 @@ export function inFormWords(text) {
   return result.replace(FIRST_WORD, (word) => word[0].toUpperCase() + word.slice(1));
 }
 
-/** Drops the clause with the command and all that follows. A sentence that begins with "To" only introduces it. */
+/** Drops the clause with the command and all that follows. A sentence that begins with "To" or "For" only introduces it. */
 function withoutCommand(sentence) {
   const clauses = sentence.split(/(?=[:;] |, or )/);
   const first = clauses.findIndex((each) => COMMAND.test(each));
   if (first < 0) return sentence;
-  const kept = /^to /i.test(sentence) ? "" : clauses.slice(0, first).join("");
+  const kept = /^(to|for) /i.test(sentence) ? "" : clauses.slice(0, first).join("");
   return kept && sentence.endsWith(".") ? `${kept}.` : kept;
 }
 

@@ -7,6 +7,7 @@ const FROM_TRASH = "as an administrator, use Restore in the Trash on the Storage
 /** @type {[RegExp, string][]} The messages are in master/past/ and master/history/. */
 const REWRITES = [
   [/\. To take it back too, add --include \S*[^\s.]/g, ""], // the dialog has a checkbox
+  [/repeat these options if you need them: .*/, "check the application's form for settings that you still need"],
   [/use --at with a time/, "choose a time on the Timeline tab"],
   [/choose a time with --at(?: from `[^`]*`)?/, "choose a time on the Timeline tab"],
   [/omit --with-data to roll back only the pod template/, "choose only the version"],

@@ -73,7 +73,7 @@ const describe = ({ text, outcome }) => [text, outcome && [" ", status(OUTCOME_T
 function entryButton(subject, { type, time, to, database }) {
   const target = database ? { ...subject, kind: "database", name: database } : subject;
   const [need, request] = [permissionsFor(target, { data: true }), { to, data: true }];
-  if (["rollback", "restore"].includes(type)) {
+  if (["rollback", "restore", "import"].includes(type)) {
     const title = `Undo the ${type} of ${target.name} from ${format(time)}`;
     return action("Undo", { need, run: () => goBack(target, { verb: "Undo", title, request }) });
   }

@@ -31,6 +31,7 @@ WORKLOAD_TYPES: dict[str, type[Workload]] = {
     "statefulsets": StatefulSet,
     "daemonsets": DaemonSet,
 }
+BEFORE_IMPORT = "import"  # in the note of the point that undoes the import of a dump
 SHARING_WINDOW = dt.timedelta(seconds=60)
 _MAX_WORKLOADS = 100  # a workload that is not in a note gets its own snapshot
 _FINGERPRINT_BYTES = 6
