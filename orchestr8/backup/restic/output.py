@@ -156,6 +156,8 @@ class Diagnostics:
             return ResticFailed(
                 f"restic {command} was killed by signal {-exit_code}: check whether the host ran out of memory"
             )
+        if (refusal := self.details.partition("client.MakeBucket: ")[2]) and not _REJECTED_KEYS.search(refusal):
+            return ResticFailed(f"the bucket does not exist, so check its name. It cannot be created: {refusal}")
         advice = ". Free some space and try again" if says_disk_is_full(self.details) else ""
         if "repository contains errors" in self.details:
             advice = (

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from orchestr8.api.application import DEFINITION, STORED_KIND
+from orchestr8.api.application import DEFINITION, NOT_SERVED, STORED_KIND
+from orchestr8.api.meta import Object
 from orchestr8.api.operation import STORED_KIND as OPERATION_KIND
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.applications.boundary import application_of
@@ -42,11 +43,17 @@ def affected(change: Change, view: View) -> Iterator[Key]:
     elif kind != "ConfigMap":
         names = {application_of(each.metadata.labels) for each in objects if each.metadata.labels} - {""}
         yield from (Key(STORED_KIND, namespace, each) for each in sorted(names))
+        if kind == "Ingress" and change.before:  # it may have given up a host name that another application lacks
+            yield from (each.key for each in view.stored_list(STORED_KIND) if _is_not_served(each.obj))
         if isinstance(volume := objects[-1], PersistentVolume) and volume.spec.claim_ref:
             namespace = volume.spec.claim_ref.namespace or ""
         # Databases, claims, autoscalers and operations do not name the applications that depend on them.
         if not any(view.stored(STORED_KIND, namespace, each) for each in names) and _matters(change):
             yield from (each.key for each in view.stored_list(STORED_KIND, namespace))
+
+
+def _is_not_served(application: Object) -> bool:
+    return (getattr(application, "status", None) or {}).get("reason") == NOT_SERVED
 
 
 def _matters(change: Change) -> bool:

@@ -42,6 +42,7 @@ from orchestr8.master.applications.references import check_options
 from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.applications.site import ReleaseSites
 from orchestr8.master.clones.calls import check_calls
+from orchestr8.master.operations.requested import OperationFailed
 from orchestr8.master.state.concealment import conceal
 
 _ANY_PORT = 80  # stands in for the port of an image that has not been built yet
@@ -141,7 +142,7 @@ class FormEdit:
     async def _check_whole_texts(self, shown: FormValues) -> None:
         """These fields are replaced as a whole, which would discard a change that the form has not shown."""
         form, present = self._form, await self._start.values()
-        problem = "it has changed since you opened this form: copy your changes, reload the page and make them again"
+        problem = "this field was changed elsewhere: copy your changes, reload the page and make them again"
         if form.compose_file is not None and shown.compose_file != present.compose_file:
             _refuse(Cause("composeFile", problem))
         if form.build_args is not None and shown.build_args != present.build_args:
@@ -278,4 +279,5 @@ def _as_field(field: str) -> Iterator[None]:
         status = status_of(error)
         if not field or status.code not in _OWN_ERRORS or status.reason == EARLIER_DATA:
             raise
-        _refuse(Cause(field, error.message))
+        hint = error.hint if isinstance(error, OperationFailed) else ""
+        _refuse(Cause(field, f"{error.message}: {hint}" if hint else error.message))

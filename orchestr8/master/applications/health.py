@@ -48,6 +48,7 @@ from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.applications.hosts import ingress_hosts, redirected_hosts
 from orchestr8.master.controllers.workloads.deployment_status import is_complete
 from orchestr8.master.ingress.classic import summaries
+from orchestr8.master.ingress.classic.rivals import describe_rival, winning_rival
 from orchestr8.master.policy.host_names.records import read_records
 from orchestr8.master.state.application_members import ApplicationMembers, Workload, used_databases
 from orchestr8.master.state.lost_databases import recreation_command
@@ -248,9 +249,11 @@ class HealthJudge:
             if not (ingress.status.load_balancer and ingress.status.load_balancer.ingress):
                 yield HealthVerdict(DOWN, NOT_SERVED, f"no proxy serves {title_of(ingress)}", why)
             for host in hosts:
+                health = DOWN if host == hosts[0] else DEGRADED
                 if (owner := owners.get(host)) and owner.namespace != self._namespace and not owner.shared:
-                    health = DOWN if host == hosts[0] else DEGRADED
                     yield HealthVerdict(health, NOT_SERVED, f"{host} belongs to another namespace", why)
+                elif rival := winning_rival(self._view, ingress, host):
+                    yield HealthVerdict(health, NOT_SERVED, describe_rival(rival, host, self._namespace), why)
             for path in (path for rule in ingress.spec.rules if rule.http for path in rule.http.paths):
                 if (service := path.backend.service) and not self._view.get(Service, self._namespace, service.name):
                     yield HealthVerdict(DOWN, NOT_SERVED, f"service/{service.name} does not exist", why)

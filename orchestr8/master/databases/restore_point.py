@@ -8,12 +8,14 @@ from orchestr8.errors import BadRequest
 from orchestr8.master.apiserver.deadline import extend_deadline
 from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.storage.restore_points.claims import (
+    call_nodes,
     create_snapshots,
     describe_failures,
     list_snapshots,
     snapshot_claims,
 )
 from orchestr8.master.storage.restore_points.notes import BEFORE_IMPORT, build_note
+from orchestr8.rpc.methods.volumes import SNAPSHOT_DELETE, SnapshotReference
 
 _SNAPSHOT_SECONDS = 15.0
 
@@ -31,3 +33,11 @@ async def take_restore_point(deps: ApiDeps, deployment: Deployment, database: ob
     if failures:
         raise BadRequest(f"cannot take a restore point: {describe_failures(failures)}")
     return point
+
+
+async def drop_restore_point(deps: ApiDeps, namespace: str, database: objects.Database, point: str) -> None:
+    """An import that has changed nothing has nothing to undo. If the node does not answer, the point expires."""
+    own, _ = snapshot_claims(deps.store.view(), namespace, [database.claim])
+    await call_nodes(
+        deps, own, SNAPSHOT_DELETE, lambda volume: SnapshotReference(volume=volume, id=point), _SNAPSHOT_SECONDS
+    )

@@ -40,6 +40,7 @@ from orchestr8.master.operations.writes import propose_steps
 from orchestr8.master.past.branch import find_branch, pause_step, paused
 from orchestr8.master.past.compose_jobs import outdate_jobs_step
 from orchestr8.master.past.fetch import Fetch, needs_fetch
+from orchestr8.master.past.hosts import check_returning_hosts
 from orchestr8.master.past.moments import POINT_FORMAT, time_of
 from orchestr8.master.past.objects import Change, TemplateChange, database_changes, find_change, template_changes
 from orchestr8.master.past.plan import RewindPlan
@@ -131,6 +132,7 @@ class _Rewind:
     async def _check(self, plan: RewindPlan, state: RewindState) -> None:
         """Raise an error if a write would be refused, or if the pods could not start again."""
         run, api = self._run, self._new_api(uses_history=state.revisions is None)
+        check_returning_hosts(api, plan.changes)
         for change in plan.changes:
             await change.send(api, dry_run=True)
         if self._parameters.rolls_out:

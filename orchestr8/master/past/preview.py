@@ -15,6 +15,7 @@ from orchestr8.applications.rollback import restored_template
 from orchestr8.manifests import yaml_values
 from orchestr8.master.apiserver.fairness.threads import run_in_thread_if_large
 from orchestr8.master.applications.requester import RequesterApi
+from orchestr8.master.past.hosts import check_returning_hosts
 from orchestr8.master.past.objects import TemplateChange, document_version
 from orchestr8.master.past.plan import RewindPlan
 from orchestr8.master.past.planner import workload_permission
@@ -94,6 +95,7 @@ class RewindPreview(_Preview, frozen=True):
 
 
 async def describe_plan(api: RequesterApi, plan: RewindPlan, parameters: RewindParameters) -> RewindPreview:
+    check_returning_hosts(api, plan.changes)
     if parameters.rolls_out and api.may(workload_permission("patch", api.namespace, plan.subject.target)):
         # Admission may refuse the templates, or warn about the options that they lack.
         for change in plan.changes:

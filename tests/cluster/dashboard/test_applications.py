@@ -73,7 +73,7 @@ def test_application_is_listed_rolled_back_past_a_failed_release_and_deleted(clu
 
         admin = visit("admin", "apps/home/notes").page
         button(admin, "Roll back").click()
-        suggested = admin.get_by_role("option", name="(suggested)").get_attribute("value")
+        suggested = admin.get_by_role("option", name="(to undo a migration)").get_attribute("value")
         admin.get_by_label("Go back to").select_option(suggested)
         plan = " ".join(cli("rollback", "app/notes", "--with-data", "--dry-run").split())
         # The failed release may have changed the data, but it has left web:2 running.

@@ -118,7 +118,9 @@ def test_database_from_the_form_is_attached_and_its_import_is_undone_from_the_ti
     (dump := tmp_path / "dump.sql").write_text("CREATE TABLE t (a text);\n")
     here.run("database", "import", "books", str(dump))
     assert here.run(*count).strip() == "1"
+    assert "already exists" in here.run("database", "import", "books", str(dump), check=False)
     open_tab(tab, "Timeline")
+    expect(row(tab, "Timeline", "an import into database books")).to_have_count(1)
     button(row(tab, "Timeline", "an import into database books"), "Undo").click()
     go_back(tab, "Undo", re.compile("books"))
     assert here.run(*count).strip() == "0"

@@ -224,7 +224,7 @@ def test_pasted_project_keeps_its_file_and_gets_domains_and_secrets(outside, vis
     form.edit(tab)
     form.deploy(tab, {"Content of the Compose file": f"{COMPOSE}# mine\n"})
     form.expect_field_error(
-        other, "composeFile", "has changed", {"Content of the Compose file": f"{COMPOSE}# theirs\n"}
+        other, "composeFile", "was changed elsewhere", {"Content of the Compose file": f"{COMPOSE}# theirs\n"}
     )
     other.page.close()
 

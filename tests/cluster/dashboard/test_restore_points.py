@@ -38,7 +38,7 @@ def test_data_is_rolled_back_and_its_deleted_claim_is_not_replaced_silently(clus
         tab = visit("admin", "workloads/journal/deployment/notes")
         button(tab.page.locator(".page-head"), "Roll back").click()
         dialog = tab.page.get_by_role("dialog")
-        suggested = dialog.get_by_role("option", name="(suggested)")
+        suggested = dialog.get_by_role("option", name="(to undo a migration)")
         expect(suggested).to_contain_text(re.compile("^web:1 with the data of .*, before the change to web:2"))
         dialog.get_by_label("Go back to").select_option(suggested.get_attribute("value"))
         expect(dialog).to_contain_text("Claim notes-data is restored from a snapshot", timeout=90_000)

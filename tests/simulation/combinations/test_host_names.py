@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import trio
+
 from orchestr8.api.network.ingress import Ingress
+from orchestr8.master.state.application_members import find_application
 
 ALLOWED = "nginx.ingress.kubernetes.io/whitelist-source-range"
 OLD, NEW = "wiki.default.test", "new.test"
+NEIGHBOUR = f"create ingress other --rule '{OLD}/*=other:8000'"
 
 
 def deploy(owner, options, flaw=""):
@@ -51,5 +55,45 @@ def test_new_name_needs_the_restrictions_of_the_present_one(perform):
         await cluster.run(f"{create} {rule(NEW)}")
         await cluster.run(deploy(owner, f"--host {OLD} --host {NEW}"))
         assert site(owner)[0] == [OLD, "www.test", NEW]
+
+    perform(story)
+
+
+def health(owner, name):
+    status = find_application(owner.cluster.view, "default", name).status
+    return status.health, status.message
+
+
+def test_application_that_returns_to_a_taken_name_is_down_until_that_is_free(perform):
+    async def story(owner):
+        cluster = owner.cluster
+        await cluster.run("delete app/wiki")
+        await cluster.run(NEIGHBOUR)
+        plan = await cluster.attempt("revert app/wiki --dry-run")
+        assert f"{OLD} belongs to ingress/other now" in plan.output
+        assert "responds with 503" in await cluster.fail("revert app/wiki --yes", 1)  # the neighbour has no Service
+        await cluster.wait_for(
+            "it is down", lambda: health(owner, "wiki") == ("Down", f"{OLD} belongs to ingress/other")
+        )
+        await cluster.run("delete ingress/other")
+        await cluster.wait_for("it is healthy", lambda: health(owner, "wiki") == ("Healthy", ""))
+
+    perform(story)
+
+
+def test_rewind_takes_no_name_from_a_neighbour(perform):
+    async def story(owner):
+        cluster = owner.cluster
+        await trio.sleep(20)
+        at = cluster.world.clock.now().isoformat(timespec="seconds")
+        await trio.sleep(2)
+        await cluster.run(deploy(owner, f"--host {NEW} --host {OLD}-"))
+        await cluster.run(NEIGHBOUR)
+        refusal = await cluster.fail(f"rollback app/wiki --at {at} --yes", 4)
+        assert f"{OLD} belongs to ingress/other now: remove the name there first" in refusal
+        assert site(owner)[0] == [NEW]
+        await cluster.run("delete ingress/other")
+        await cluster.run(f"rollback app/wiki --at {at} --yes")
+        assert site(owner)[0] == [OLD]
 
     perform(story)

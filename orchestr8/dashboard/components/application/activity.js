@@ -40,7 +40,7 @@ export function activityPanel(app, page) {
     const running = own.filter((each) => !isFinished(each));
     const pending = pendingChange(app, running);
     const isCurrent = !pending && running.every(({ spec }) => spec.type === "Watch");
-    const shown = [...(isCurrent ? latestResult(own) : []), ...running];
+    const shown = [...(isCurrent ? latestResults(own, app.status.currentRelease?.operation) : []), ...running];
     for (const each of shown)
       if (!cards.has(each.metadata.uid)) cards.set(each.metadata.uid, new OperationCard(app, page.user, draw));
     fill(
@@ -69,15 +69,18 @@ function concerns({ metadata: { name }, status: { workloads = [], databases = []
   return Object.hasOwn(NOUNS, spec.type) && targets.includes(spec.target) && !metadata.name.startsWith("auto-");
 }
 
-/** The parts of an operation, such as the backup before a release, end before it does. */
-function latestResult(operations) {
+/**
+ * The parts of an operation, such as the backup before a release, end before it does. A failed `release` stays until
+ * the next one, because only its card leads to the correction.
+ */
+function latestResults(operations, release) {
   const endOf = ({ status }) => Date.parse(status.updatedAt);
   const isNews = ({ spec, status }) => spec.type !== "Watch" || status.phase === "Failed";
   const newestFirst = (a, b) => endOf(b) - endOf(a) || (b.status.revision ?? 0) - (a.status.revision ?? 0);
   return operations
     .filter((each) => isFinished(each) && isNews(each))
     .toSorted(newestFirst)
-    .slice(0, 1)
+    .filter(({ metadata, status }, index) => !index || (metadata.name === release && status.phase === "Failed"))
     .filter((each) => each.status.phase === "Failed" || now() - endOf(each) < SUCCESS_MS)
     .filter(({ metadata }) => !dismissed().includes(metadata.uid));
 }

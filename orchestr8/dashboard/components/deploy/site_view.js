@@ -12,7 +12,7 @@ export function siteView(report) {
       .flat()
       .map((problem) => notice("warn", inFormWords(problem))),
     (issuer !== "acme" || dns01) && h("p", `Point ${host} at ${addresses.slice(0, 3).join(" or ")} in DNS.`),
-    addressAdvice && h("p", { class: "muted" }, addressAdvice.replaceAll("`", "")),
+    addressAdvice && h("p", { class: "muted" }, inFormWords(addressAdvice)),
     ca && h("p", "Browsers trust its certificate only after you import ", caLink(host, ca, "the cluster's CA"), "."),
   ];
 }

@@ -50,13 +50,19 @@ const LABELS = new Map([
   ["ignore-rehearsal", "Rehearse each release"],
 ]);
 const OPTION = /(?:\b(add|pass) )?`?(?<![\w-])--([a-z][a-z-]+)(?: (?:[A-Z=/]{2,}|''|[\w-]*:?\/[^\s`,]*[^\s`,.]))?`?/g;
+const REWORDED = /** @type {[RegExp, string][]} */ ([
+  [/ with -n\b/, ""],
+  [/, or add `EXPOSE \d+` if that port opens later/, ""],
+  [/(?<=cannot get the image \S+: ).*manifest unknown.*/, "the registry has no such tag"],
+  [/^operation \S+ was cancelled/, "it was cancelled"],
+]);
 const COMMAND = /(^|[\s`])orchestr8 [a-z]/;
 // Any other first word may be a name, which must keep its case.
-const FIRST_WORD = /^(the|this|there|no|nothing|cannot|must|you|check|choose|deploy|fix|specify|use|paste|line) /;
+const FIRST_WORD = /^(the|this|there|it|no|nothing|cannot|must|you|check|choose|deploy|fix|specify|use|paste|line) /;
 
 /** Returns the text without commands, and with the form's fields in place of the options of `deploy`. */
 export function inFormWords(text) {
-  const result = text
+  const result = REWORDED.reduce((each, [pattern, words]) => each.replace(pattern, words), text)
     .split(/(?<=\.) (?=[A-Z])/)
     .map(withoutCommand)
     .filter(Boolean)

@@ -70,7 +70,7 @@ async function versionsOf(workloads) {
 
 function describePoint({ takenAt, version, change, isDefault }) {
   const time = TIME.format(new Date(takenAt));
-  return `${version || "unknown version"} with the data of ${time}, before ${change}${isDefault ? " (suggested)" : ""}`;
+  return `${version || "unknown version"} with the data of ${time}, before ${change}${isDefault ? " (to undo a migration)" : ""}`;
 }
 
 /** @param {ApiObject} revision */

@@ -54,6 +54,7 @@ class DumpImport:
         self._options, self._client, self._run_script = options, client, run_script
         self._titles: dict[int, str] = {}  # of the statements that the user could skip, by line
         self._has_begun = False
+        self.point = ""
 
     async def run(self, take_restore_point: Callable[[], Awaitable[str]]) -> Done | Failed:
         try:
@@ -75,9 +76,10 @@ class DumpImport:
         checked = await run_filter(translation, await self._open(has_data=False), discard)
         if options.replace:
             await self._client.ask(Ask("replace"))
-        if not (point := await take_restore_point()):
+        self.point = await take_restore_point()
+        if not self.point:
             await self._client.ask(Ask("withoutRestorePoint"))
-        await self._client.send(Importing(point))
+        await self._client.send(Importing(self.point))
         dump = await self._open(has_data=True)
 
         async def translate(sink: Sink) -> None:

@@ -28,7 +28,7 @@ from orchestr8.master.databases.dumps.importing import DumpImport, DumpOptions
 from orchestr8.master.databases.dumps.pod_scripts import PROTOCOL, run_in_pod
 from orchestr8.master.databases.dumps.streams import RunScript, Sink, no_input
 from orchestr8.master.databases.lookup import find_database
-from orchestr8.master.databases.restore_point import take_restore_point
+from orchestr8.master.databases.restore_point import drop_restore_point, take_restore_point
 
 _IMPORTS, _IMPORTS_PER_NAMESPACE = 8, 2  # on one master, where each has up to two child processes
 _importing: list[str] = []  # namespaces
@@ -56,9 +56,11 @@ def answer_dump(deps: ApiDeps, call: Call, namespace: str, name: str, verb: str)
             return await export_dump(run_script, client.send_data, is_postgres, is_archive)
         options = DumpOptions(is_postgres, is_directory, replace, query.values("skip"))
         with _import_slot(namespace):
-            return await DumpImport(options, client, run_script).run(
-                partial(take_restore_point, deps, deployment, database)
-            )
+            work = DumpImport(options, client, run_script)
+            result = await work.run(partial(take_restore_point, deps, deployment, database))
+        if work.point and isinstance(result, Failed) and not result.may_have_changed:
+            await drop_restore_point(deps, namespace, database, work.point)
+        return result
 
     async def run(socket: ClientSocket) -> None:
         client = DumpConnection(socket)
