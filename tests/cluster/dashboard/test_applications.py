@@ -53,7 +53,7 @@ def test_application_is_listed_rolled_back_past_a_failed_release_and_deleted(clu
         deploy = ("deploy", "--name=notes", "--port=8080", "--volume=/data", "--storage-class=disk", "-e", "MODE=red")
         for image in (WEB, WEB2, BUSYBOX):  # the last one exits at once
             cli(*deploy, "--image", image, check=image != BUSYBOX)
-        expect(row(tab, "Applications", "notes")).to_contain_text(re.compile(f"web:2Healthy{DISK}not backed up"))
+        expect(row(tab, "Applications", "notes")).to_contain_text(re.compile(f"web:2Healthy{DISK}everything"))
         assert re.fullmatch(r"\d+[KM]i", cli("top", "apps").split()[-1])
         row(tab, "Applications", "notes").get_by_role("link", name="notes").click()
         expect(fact(tab, "Latest release")).to_contain_text("Failed")
