@@ -80,7 +80,7 @@ async function missingCertificates(refresh) {
 async function missingAlerts() {
   const { channels } = await api.get(`/orchestr8/v1/notifications?namespace=${CLUSTER_NAMESPACE}&resourceVersion=0`);
   if (channels.some(({ state }) => ["Working", "Idle"].includes(state))) return [];
-  const reason = channels.length ? "No channel of the cluster works." : "Nobody is told when something fails.";
+  const reason = channels.length ? "No channel of the cluster works." : "No channel reports failures.";
   const address = href("notifications", { cluster: true });
   return [{ name: "Alerts", reason, button: h("a", { class: "button", href: address }, "Set up alerts") }];
 }

@@ -63,7 +63,7 @@ export async function createDatabase(namespaces, preferredNamespace) {
   };
   let created = Promise.resolve("");
   await dialog({ title: "Create database", body, submit: "Create", run: () => (created = create()) });
-  return created.catch(() => ""); // the release goes on if the dialog is closed, which reports a failure itself
+  return created.catch(() => ""); // the release continues if the dialog is closed, which reports a failure itself
 }
 
 /** `element` shows the progress, or the log of a failure. */

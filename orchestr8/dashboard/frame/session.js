@@ -13,7 +13,7 @@ const SESSION = "/orchestr8/v1/session";
 const LOGGED_OUT = "orchestr8.loggedOut"; // stops a client certificate from logging straight back in
 const NOT_ENDED =
   "This browser is logged out, but the session could not be ended, because the masters did not confirm the logout. " +
-  "If somebody has copied the session, their copy still works.";
+  "Any copy of the session still works.";
 const LOGOUT_MS = 3_000;
 const RENEW_MS = 4 * 60_000;
 /** @type {{promise: Promise<unknown>, done(): void} | null} The open login dialog. */

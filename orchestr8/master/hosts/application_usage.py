@@ -83,7 +83,7 @@ async def answer(read_releases: ReadReleases, deps: FeatureDeps, call: Call) -> 
 
 
 def _services(members: ApplicationMembers) -> set[str]:
-    """Return the Services that lead to the application's pods, whoever has created them."""
+    """Return the Services that lead to the application's pods, including those of other users."""
     pods = [each.spec.template.metadata.labels for each in members.workloads]
     return {
         each.metadata.name

@@ -102,7 +102,7 @@ function pendingChange(app, running) {
 const plain = (text = "") => inFormWords(errorText(text));
 const correctButton = (app) => formButton("Correct it", app.metadata, { correct: true }, true);
 
-/** It keeps its elements, so that the log stays expanded and selected while the operation goes on. */
+/** It keeps its elements, so that the log stays expanded and selected while the operation continues. */
 class OperationCard {
   element = h("div", { class: "card" });
   figure = logFigure();

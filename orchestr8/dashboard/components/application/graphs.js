@@ -87,7 +87,7 @@ function layOut(app, usage, range) {
   const marks = releases.map(({ time, version }) => ({
     share: Math.min(1, (pointOf(time) - skipped) / count),
     version,
-    label: version.replace(/^[^\s:]{6,}:(?=\S+$)/, ""), // a long name of the image would leave no room for its tag
+    label: version.replace(/^[^\s:]{6,}:(?=\S+$)/, ""), // a long name of the image would hide its tag
     time: clock.format(Date.parse(time)),
   }));
   const hasSite = app.status.urls?.length > 0 || usage.total.requests > 0;
