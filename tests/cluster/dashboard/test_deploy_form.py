@@ -280,6 +280,10 @@ def test_advice_for_the_command_line_is_given_in_the_words_of_the_form(visit):
         "B has no effect. To remove it: orchestr8 set env deploy/a.b -n a B-": "B has no effect.",
         "web failed. See `orchestr8 why deploy/web`. It keeps running.": "web failed. It keeps running.",
         "Its data remains. For the restore point: orchestr8 rollout history app/a": "Its data remains.",
+        "cannot get the image a:1: reading manifest 1 in a: manifest unknown; b": (
+            "Cannot get the image a:1: the registry has no such tag"
+        ),
+        "db exists: choose another namespace with -n": "db exists: choose another namespace",
         "orchestr8 why deploy/web -n a": "",
         "gunicorn: no such option --bind": "gunicorn: no such option --bind",
     }

@@ -222,6 +222,21 @@ async def test_restic_dies_with_the_worker(tmp_path: Path) -> None:
         await until(lambda: not restic_pids(tmp_path))
 
 
+async def test_mistyped_bucket_is_named_as_the_cause(tmp_path: Path, garage: Garage) -> None:
+    wire = Tripwire(garage)
+    async with wire.running():
+        repository = Repository(
+            address=wire.address.replace("//backups", "//backup"),
+            path="v",
+            password="p4",
+            credentials=garage.credentials,
+        )
+        node = BackupNode(tmp_path, repository)
+        await node.files()
+        with pytest.raises(ResticFailed, match="the bucket does not exist, so check its name"):
+            await node.back_up()
+
+
 @pytest.mark.parametrize("wrong", ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"])
 async def test_rejected_keys_are_named_as_the_cause(tmp_path: Path, garage: Garage, wrong: str) -> None:
     credentials = garage.credentials | {wrong: garage.credentials[wrong][:-4] + "0000"}
