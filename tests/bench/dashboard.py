@@ -47,6 +47,7 @@ window.complete = when(() => document.querySelector("main h1") && !document.quer
 """
 _APPLICATIONS = "/apis/ops.orchestr8.io/v1/namespaces/default/applications"
 _PAGE_LIST = machine.ROOT / "orchestr8/dashboard/frame/pages.js"
+_COMPLETE = "Promise.race([complete, new Promise((done) => setTimeout(done, 30000, 30000))])"
 _REQUESTS = "performance.getEntriesByType('resource').map((each) => new URL(each.name).pathname)"
 _BYTES = "performance.getEntries().reduce((sum, each) => sum + (each.transferSize ?? 0), 0)"
 _numbers = count()
@@ -93,16 +94,18 @@ def measure_applications(applications: int, rounds: int) -> list[Figure]:
 
 
 def _page_figure(master: LoneMaster, browser: Browser, name: str, rounds: int, applications: int) -> Figure:
-    times, details = [], {}
+    times, reloads, details = [], [], {}
     for _ in range(rounds):
         page = _visit(master, browser, name).page
-        times.append(page.evaluate("Promise.race([complete, new Promise((done) => setTimeout(done, 30000, 30000))])"))
+        times.append(page.evaluate(_COMPLETE))
         paths = page.evaluate(_REQUESTS)
         files = sum(each.endswith((".js", ".css", ".svg")) for each in paths)
         details = {"files": files, "API requests": len(paths) - files, "KB": round(page.evaluate(_BYTES) / 1000)}
+        page.reload()
+        reloads.append(page.evaluate(_COMPLETE))
         page.context.close()
     title = f"page {name.removesuffix('?namespace=default')}, {applications} applications"
-    return Figure(title, "ms", times, 1_000, details=details)
+    return Figure(title, "ms", times, 1_000, beside=[Series("reloaded", reloads)], details=details)
 
 
 def _create_applications(master: LoneMaster, count: int) -> None:
@@ -215,7 +218,7 @@ def main() -> int:
     options = parser.parse_args()
     parts = {
         "dashboard": lambda: measure(3, 2, 1, 2) if options.quick else measure(50, 20, 5, 20),
-        "applications": lambda: measure_applications(100, 1 if options.quick else 5),
+        "applications": lambda: measure_applications(100, 1 if options.quick else 3),
     }
     names = [options.only] if options.only else list(parts)
     run = Run("tests.bench.dashboard", names)
