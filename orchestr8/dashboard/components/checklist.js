@@ -60,7 +60,7 @@ async function missingBackups(refresh) {
     },
     !isRecoveryKeySaved && {
       name: "Recovery key",
-      reason: "No backup can be read without it, and nobody has confirmed a copy outside the cluster.",
+      reason: "No backup can be read without it, and no copy outside the cluster has been confirmed.",
       button: action("Save the recovery key", { run }),
     },
   ].flatMap((each) => each || []);

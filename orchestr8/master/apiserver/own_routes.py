@@ -129,7 +129,7 @@ class Call:
     ) -> AnyResponse:
         """Send a normal API request with the caller's credentials. Errors are returned as responses, not raised.
 
-        ``acting`` is a key for ``Identity.extra``, which tells admission the purpose of the request. With a
+        ``acting`` is a key for ``Identity.extra``, from which admission reads the request's purpose. With a
         ``subprotocol``, the request asks for a WebSocket, which the caller runs with a socket of its own.
         """
         headers = {name: value for name, value in self.request.headers.items() if name not in _BODY_HEADERS}

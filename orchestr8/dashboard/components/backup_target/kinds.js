@@ -51,7 +51,7 @@ function s3Fields(location) {
     h(
       "p",
       { class: "muted" },
-      "If the bucket supports object lock, nobody can delete a backup for 14 days. A lock cannot be lifted.",
+      "If the bucket supports object lock, a backup cannot be deleted for 14 days. A lock cannot be lifted.",
     ),
     advanced(
       field("Days of the lock", days, "0 turns the lock off. Leave empty to keep the present or default period."),
