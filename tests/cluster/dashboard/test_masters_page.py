@@ -16,6 +16,7 @@ _RELOAD_MS = 90_000  # the page reads certificates and backups once a minute, an
 _SINGLE_OBJECT_PAGES = ("history", "edit")
 _USABLE_BUTTONS = "main button:visible:not([aria-disabled=true], [aria-pressed], [role=tab], th *)"
 _READ_ONLY_BUTTONS = {"Copy", "Show", "Search", "Diff", "Log", "Show older", "Search older"}
+_READ_ONLY_BUTTONS |= {"Add database", "Add domain", "Add variable", "Add volume"}  # each only adds a row to the form
 
 
 def _open_every_page(tabs, addresses, header):
