@@ -74,7 +74,9 @@ class PodTask:
         self._allocated = allocation.initial_allocation(pod)
         self._busy: dict[str, decision.PodStep] = {}
         self._scopes: dict[str, trio.CancelScope] = {}
-        self.probes = ContainerProbes(self._run_probe, self._store_probe_state, self._record_probe_failure)
+        self.probes = ContainerProbes(
+            self._run_probe, self._store_probe_state, self._record_probe_failure, self._may_be_serving
+        )
         self._containers_to_inspect: set[str] = set()
         self._woken = Wakeup()
         self._backoff = RetryBackoff()  # after unexpected errors
@@ -384,6 +386,14 @@ class PodTask:
                 if port := refused_startup_port(probe, container, error):
                     await self._explain_closed_port(container, port, error)
                 raise
+
+    async def _may_be_serving(self, container: Container) -> bool:
+        """Return false if the container declares TCP ports, and has not opened any of them."""
+        ports = {each.container_port for each in container.ports if each.protocol in (None, "TCP")}
+        running = self._observed.latest(container.name)
+        if not ports or running is None or not running.pid:
+            return True
+        return any(each.port in ports for each in await self._context.host.listening_sockets(running.pid))
 
     async def _explain_closed_port(self, container: Container, port: int, error: ProbeFailed) -> None:
         """Raise ProbeFailed with the ports that are open instead. On the host's network, they are not the pod's."""

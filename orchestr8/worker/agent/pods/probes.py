@@ -11,6 +11,7 @@ from __future__ import annotations
 import math
 from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass, field
 from functools import partial
 
 import msgspec
@@ -28,6 +29,7 @@ from orchestr8.worker.agent.environment import ConfigMissing, Lookup, with_hidde
 from orchestr8.worker.agent.host.base import Host, HttpRequest, ProbeFailed
 from orchestr8.worker.agent.host.volumes.freezer import until_paused
 from orchestr8.worker.agent.pods.observed import ProbeState
+from orchestr8.worker.agent.pods.probe_schedule import NORMAL_START_SECONDS, ProbeSchedule
 from orchestr8.worker.agent.pods.status import CONTAINER_ID_PREFIX
 from orchestr8.worker.runtime.base import ExecSession, ExecSpec, Runtime, RuntimeUnavailable
 
@@ -35,7 +37,6 @@ Attempt = Callable[[Probe], Awaitable[None]]
 ReportProbeState = Callable[[ProbeState], None]
 RecordProbeFailure = Callable[[str, str], None]
 STARTING = "Startup probe has not passed yet"  # the start of a message that is no cause for a warning
-_NORMAL_START_SECONDS = 60.0
 _START_MESSAGES_MAX = 12
 _STALL_SECONDS = 0.5
 _OUTPUT_LINES_MAX = 5
@@ -69,8 +70,8 @@ class ContainerProbes:
     """Runs the probes of a pod's running containers.
 
     ``run(probe, container, container_id)`` raises ProbeFailed. ``report(container, state)`` is called when the results
-    change, and ``record_failure(container, message)`` for failures. ``totals`` is keyed by the container's name, and
-    then by Startup, Readiness or Liveness.
+    change, and ``record_failure(container, message)`` for failures. ``may_be_serving(container)`` is false while its
+    ports are closed. ``totals`` is keyed by the container's name, and then by Startup, Readiness or Liveness.
     """
 
     def __init__(
@@ -78,7 +79,9 @@ class ContainerProbes:
         run: Callable[[Probe, Container, str], Awaitable[None]],
         report: Callable[[Container, ProbeState], None],
         record_failure: Callable[[Container, str], None],
+        may_be_serving: Callable[[Container], Awaitable[bool]],
     ) -> None:
+        self._may_be_serving = may_be_serving
         self._run = run
         self._report = report
         self._record_failure = record_failure
@@ -115,6 +118,7 @@ class ContainerProbes:
                 lambda changed: self._report(container, changed),
                 lambda kind, message: self._record_failure(container, message),
                 self.totals[container.name],
+                partial(self._may_be_serving, container),
             )
 
 
@@ -164,11 +168,12 @@ async def run_probes(
     report: ReportProbeState,
     record_failure: RecordProbeFailure,
     totals: Mapping[str, ProbeTotals],
+    may_be_serving: Callable[[], Awaitable[bool]],
 ) -> None:
     """Run a container's probes until cancelled.
 
     ``verdict`` is the previous state; a container that has already started skips its startup probe. ``attempt`` raises
-    ProbeFailed. ``record_failure(kind, message)`` records an event.
+    ProbeFailed. ``record_failure(kind, message)`` records an event. ``ProbeSchedule`` explains ``may_be_serving``.
     """
 
     def update(**changes: bool | str) -> None:
@@ -178,99 +183,94 @@ async def run_probes(
             verdict = changed
             report(verdict)
 
-    startup = container.startup_probe if not verdict.started else None
-    if startup is not None and not await _wait_for_startup(startup, attempt, record_failure, totals["Startup"]):
+    def prober(kind: str, probe: Probe, *, is_starting: bool) -> _Prober:
+        schedule = ProbeSchedule(probe, may_be_serving, is_starting=is_starting)
+        return _Prober(kind, probe, schedule, attempt, partial(record_failure, kind), totals[kind])
+
+    startup, readiness = container.startup_probe if not verdict.started else None, container.readiness_probe
+    if startup is not None and not await prober("Startup", startup, is_starting=True).wait_for_startup():
         update(unhealthy="failed startup probe")
         return
-    update(started=True, ready=verdict.ready or container.readiness_probe is None)
+    if startup is not None and readiness is not None and proves_readiness(startup, readiness):
+        readiness = msgspec.structs.replace(readiness, initial_delay_seconds=readiness.period_seconds or 10)
+        update(started=True, ready=True)
+    update(started=True, ready=verdict.ready or readiness is None)
     async with trio.open_nursery() as nursery:
-        if container.readiness_probe is not None:
-            nursery.start_soon(
-                _probe_periodically,
-                "Readiness",
-                container.readiness_probe,
-                attempt,
-                lambda ok: update(ready=ok),
-                record_failure,
-                totals["Readiness"],
-            )
+        if readiness is not None:
+            run = prober("Readiness", readiness, is_starting=not verdict.ready).run_periodically
+            nursery.start_soon(run, lambda ok: update(ready=ok))
         if container.liveness_probe is not None:
-            nursery.start_soon(
-                _probe_periodically,
-                "Liveness",
-                container.liveness_probe,
-                attempt,
-                lambda ok: update(unhealthy="" if ok else "failed liveness probe"),
-                record_failure,
-                totals["Liveness"],
-            )
+            run = prober("Liveness", container.liveness_probe, is_starting=False).run_periodically
+            nursery.start_soon(run, lambda ok: update(unhealthy="" if ok else "failed liveness probe"))
 
 
-async def _wait_for_startup(
-    probe: Probe, attempt: Attempt, record_failure: RecordProbeFailure, totals: ProbeTotals
-) -> bool:
-    """Return whether the container has started. Failures are expected at first, so only lasting ones are warnings."""
-    counts, reported, warn_at = ProbeCounts(), [""], trio.current_time() + _NORMAL_START_SECONDS
-    await trio.sleep(probe.initial_delay_seconds or 0)
-    while True:
-        counts, problem = await _probe_once("Startup", probe, counts, attempt, record_failure, totals)
-        if problem and (counts.outcome is False or trio.current_time() >= warn_at):
-            record_failure("Startup", f"Startup probe failed: {problem}")
-            warn_at = math.inf
-        elif problem and problem != reported[-1] and len(reported) <= _START_MESSAGES_MAX:
-            reported.append(problem)
-            # `why` and releases judge a slow start by the newest message, so the last one omits the open ports.
-            text = problem if len(reported) <= _START_MESSAGES_MAX else without_ports(problem)
-            record_failure("Startup", f"{STARTING if warn_at < math.inf else 'Startup probe failed'}: {text}")
-        if counts.outcome is not None:
-            return counts.outcome
-        await trio.sleep(probe.period_seconds or 10)
+def proves_readiness(startup: Probe, readiness: Probe) -> bool:
+    """Return whether the readiness probe would only repeat the check that the startup probe has just passed."""
+    timing = dict.fromkeys(("period_seconds", "failure_threshold", "initial_delay_seconds"))
+    is_same_check = msgspec.structs.replace(startup, **timing) == msgspec.structs.replace(readiness, **timing)
+    return is_same_check and not readiness.initial_delay_seconds
 
 
-async def _probe_periodically(
-    kind: str,
-    probe: Probe,
-    attempt: Attempt,
-    report: Callable[[bool], None],
-    record_failure: RecordProbeFailure,
-    totals: ProbeTotals,
-) -> None:
-    counts = ProbeCounts()
-    await trio.sleep(probe.initial_delay_seconds or 0)
-    while True:
-        counts, problem = await _probe_once(kind, probe, counts, attempt, record_failure, totals)
-        # Report only the first consecutive failure and the one that reaches the threshold.
-        if problem and counts.failures in (1, probe.failure_threshold or 3):
-            record_failure(kind, f"{kind} probe failed: {problem}")
-        if counts.outcome is not None:
-            report(counts.outcome)
-        await trio.sleep(probe.period_seconds or 10)
+@dataclass
+class _Prober:
+    """Runs one probe of a container."""
 
+    kind: str
+    probe: Probe
+    schedule: ProbeSchedule
+    attempt: Attempt
+    record_failure: Callable[[str], None]
+    totals: ProbeTotals
+    counts: ProbeCounts = field(default_factory=ProbeCounts)
 
-async def _probe_once(
-    kind: str,
-    probe: Probe,
-    counts: ProbeCounts,
-    attempt: Attempt,
-    record_failure: RecordProbeFailure,
-    totals: ProbeTotals,
-) -> tuple[ProbeCounts, str]:
-    """Return the new counts, and why the probe failed."""
-    problem, started_at = "", trio.current_time()
-    try:
-        # An exec probe enforces its own timeout, which must exclude the runtime's delays.
-        await (attempt(probe) if probe.exec is not None else _attempt_with_timeout(probe, attempt))
-    except _ProbeSkipped:
-        return counts, ""
-    except ProbeErrored as error:
-        totals.record("unknown", trio.current_time() - started_at)
-        if not counts.errored:
-            record_failure(kind, f"{kind} probe errored and resulted in unknown state: {error.message}")
-        return msgspec.structs.replace(counts, errored=True), ""
-    except ProbeFailed as error:
-        problem = error.message or "failed"
-    totals.record("failed" if problem else "successful", trio.current_time() - started_at)
-    return count_result(counts, probe, not problem), problem
+    async def wait_for_startup(self) -> bool:
+        """Return whether the container has started. Failures are expected at first, so only lasting ones warn."""
+        reported, warn_at = [""], trio.current_time() + NORMAL_START_SECONDS
+        while self.counts.outcome is None:
+            problem = await self._probe_next()
+            if problem and (self.counts.outcome is False or trio.current_time() >= warn_at):
+                self.record_failure(f"Startup probe failed: {problem}")
+                warn_at = math.inf
+            elif problem and problem != reported[-1] and len(reported) <= _START_MESSAGES_MAX:
+                reported.append(problem)
+                # `why` and releases judge a slow start by the newest message, so the last one omits the open ports.
+                text = problem if len(reported) <= _START_MESSAGES_MAX else without_ports(problem)
+                self.record_failure(f"{STARTING if warn_at < math.inf else 'Startup probe failed'}: {text}")
+        return self.counts.outcome
+
+    async def run_periodically(self, report: Callable[[bool], None]) -> None:
+        while True:
+            problem = await self._probe_next()
+            # Report only the first consecutive failure and the one that reaches the threshold.
+            if problem and self.counts.failures in (1, self.probe.failure_threshold or 3):
+                self.record_failure(f"{self.kind} probe failed: {problem}")
+            if self.counts.outcome is not None:
+                report(self.counts.outcome)
+
+    async def _probe_next(self) -> str:
+        """Run the next attempt when it is due, and return why it failed, if that counts."""
+        is_counted = await self.schedule.wait()
+        probe, problem, started_at = self.probe, "", trio.current_time()
+        try:
+            # An exec probe enforces its own timeout, which must exclude the runtime's delays.
+            await (self.attempt(probe) if probe.exec is not None else _attempt_with_timeout(probe, self.attempt))
+        except ProbeFailed as error:
+            if isinstance(error, _ProbeSkipped) or not is_counted:
+                return ""
+            if isinstance(error, ProbeErrored):
+                self._record_error(error, trio.current_time() - started_at)
+                return ""
+            problem = error.message or "failed"
+        self.totals.record("failed" if problem else "successful", trio.current_time() - started_at)
+        self.counts = count_result(self.counts, probe, not problem)
+        self.schedule.is_starting &= bool(problem)
+        return problem
+
+    def _record_error(self, error: ProbeErrored, seconds: float) -> None:
+        self.totals.record("unknown", seconds)
+        if not self.counts.errored:
+            self.record_failure(f"{self.kind} probe errored and resulted in unknown state: {error.message}")
+        self.counts = msgspec.structs.replace(self.counts, errored=True)
 
 
 async def _attempt_with_timeout(probe: Probe, attempt: Attempt) -> None:

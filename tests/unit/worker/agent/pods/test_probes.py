@@ -145,6 +145,7 @@ async def test_undeclared_probe_port_is_reported_once_and_kills_nothing(autojump
             states.append,
             lambda _, text: reported.append(text),
             defaultdict(ProbeTotals),
+            AsyncMock(),
         )
     assert states == [ProbeState(container_id="1", started=True, ready=True)]
     assert reported == [
@@ -167,6 +168,7 @@ async def test_startup_probe_reports_each_new_reason_and_fails_only_after_a_minu
             print,
             lambda _, text: reported.append(text),
             defaultdict(ProbeTotals),
+            AsyncMock(),
         )
     waiting = "Startup probe has not passed yet"
     assert reported == [f"{waiting}: refused", f"{waiting}: 500", "Startup probe failed: 500"]
@@ -191,7 +193,7 @@ async def test_the_facts_of_this_host_are_plausible(host: LinuxHost) -> None:
 
 
 async def test_metrics_count_each_result_across_restarts(autojump_clock: MockClock) -> None:
-    slow, errored = Probe(period_seconds=9, failure_threshold=9), Probe(period_seconds=20)
+    slow, errored = Probe(period_seconds=9, success_threshold=2), Probe(period_seconds=20)
     wanted = container(startup_probe=Probe(), readiness_probe=slow, liveness_probe=errored)
 
     async def run(probe: Probe, container: Container, container_id: str) -> None:
@@ -199,7 +201,7 @@ async def test_metrics_count_each_result_across_restarts(autojump_clock: MockClo
             port_number(container, "missing")
         await trio.sleep(5 if probe is slow else 0.2)
 
-    probes = ContainerProbes(run, lambda *_: None, lambda *_: None)
+    probes = ContainerProbes(run, lambda *_: None, lambda *_: None, AsyncMock())
     async with trio.open_nursery() as nursery:
         for container_id in ("1", "2"):
             probes.follow({container_id: wanted}, PodStatus(), nursery)
@@ -230,7 +232,9 @@ async def test_stalled_worker_does_not_fail_a_probe(autojump_clock, stall_second
     states, totals = [], defaultdict(ProbeTotals)
     probed = container(liveness_probe=Probe(failure_threshold=1))
     with trio.move_on_after(60):
-        await run_probes(probed, ProbeState(container_id="c"), attempt, states.append, lambda *_: None, totals)
+        await run_probes(
+            probed, ProbeState(container_id="c"), attempt, states.append, lambda *_: None, totals, AsyncMock()
+        )
     assert set(totals["Liveness"].results) == {result}
     assert any(each.unhealthy for each in states) == (result == "failed")
 
@@ -241,7 +245,7 @@ async def test_container_that_a_backup_has_paused_is_not_probed(autojump_clock: 
 
     states = []
     monkeypatch.setattr("orchestr8.worker.agent.host.volumes.freezer._paused", paused := {"1"})
-    probes = ContainerProbes(run, lambda _, state: states.append(state), lambda *_: None)
+    probes = ContainerProbes(run, lambda _, state: states.append(state), lambda *_: None, AsyncMock())
     async with trio.open_nursery() as nursery:
         probes.follow({"1": container(liveness_probe=Probe(period_seconds=1))}, PodStatus(), nursery)
         await trio.sleep(30)
@@ -265,7 +269,7 @@ async def test_probe_that_a_pause_interrupts_does_not_count(tmp_path, monkeypatc
     (group := tmp_path / f"libpod-{(container_id := 'a' * 64)}").mkdir()
     monkeypatch.setattr(freezer, "find_writers", lambda _: [group / "freezer"])
     probed = container(liveness_probe=Probe(failure_threshold=1, timeout_seconds=3600, period_seconds=3600))
-    probes = ContainerProbes(run, lambda *_: None, lambda *_: None)
+    probes = ContainerProbes(run, lambda *_: None, lambda *_: None, AsyncMock())
     async with trio.open_nursery() as nursery:
         probes.follow({container_id: probed}, PodStatus(), nursery)
         await started.wait()
