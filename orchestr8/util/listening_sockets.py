@@ -1,4 +1,4 @@
-"""Find the TCP sockets that listen in the network namespace of a process. Source: proc_net(5)."""
+"""Find the TCP sockets that listen in the network namespace of a process, and their clients. Source: proc_net(5)."""
 
 from __future__ import annotations
 
@@ -6,11 +6,14 @@ import contextlib
 import ipaddress
 import itertools
 import struct
+from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
 _LISTENING = "0A"  # include/net/tcp_states.h
-_SOCKETS_MAX = 1_000
+_IDLE_STATES = (_LISTENING, "05", "06")  # in FIN_WAIT2 and TIME_WAIT, the client has received everything
+_TABLES = ("tcp", "tcp6")
+_SOCKETS_MAX, _CONNECTIONS_MAX = 1_000, 20_000
 
 
 class ListeningSocket(NamedTuple):
@@ -21,16 +24,32 @@ class ListeningSocket(NamedTuple):
 def listening_sockets(pid: int) -> set[ListeningSocket]:
     """Blocking. The kernel lists the listening sockets first, so the connections of a busy server are not read."""
     found = set()
-    for table in ("tcp", "tcp6"):
-        # The process may have just exited, or the host has no IPv6.
-        with contextlib.suppress(OSError), Path(f"/proc/{pid}/net/{table}").open(encoding="ascii") as lines:
-            for line in itertools.islice(lines, 1, _SOCKETS_MAX):
-                _, local, _, state, *_ = line.split()
-                if state != _LISTENING:
-                    break
-                address, _, port = local.partition(":")
-                found.add(ListeningSocket(int(port, 16), _is_loopback(address)))
+    for table in _TABLES:
+        for state, address, port in itertools.islice(_read_sockets(pid, table), _SOCKETS_MAX):
+            if state != _LISTENING:
+                break
+            found.add(ListeningSocket(port, _is_loopback(address)))
     return found
+
+
+def is_idle_server(pid: int) -> bool:
+    """Blocking. Return whether ports are open, and no client outside the network namespace is connected to one."""
+    ports = {each.port for each in listening_sockets(pid)}
+    for table in _TABLES:
+        for count, (state, address, port) in enumerate(_read_sockets(pid, table)):
+            if count > _CONNECTIONS_MAX or (state not in _IDLE_STATES and port in ports and not _is_loopback(address)):
+                return False
+    return bool(ports)
+
+
+def _read_sockets(pid: int, table: str) -> Iterator[tuple[str, str, int]]:
+    """Yield the state, local address and local port of each socket."""
+    # The process may have just exited, or the host has no IPv6.
+    with contextlib.suppress(OSError), Path(f"/proc/{pid}/net/{table}").open(encoding="ascii") as lines:
+        for line in itertools.islice(lines, 1, None):
+            _, local, _, state, *_ = line.split()
+            address, _, port = local.partition(":")
+            yield state, address, int(port, 16)
 
 
 def _is_loopback(digits: str) -> bool:

@@ -49,6 +49,7 @@ class FakeHost:
         self.resolver = "nameserver 192.0.2.53\n"
         self.http: Callable[[HttpRequest], int] = lambda request: 200
         self.sockets: Callable[[int], set[ListeningSocket]] = lambda pid: set()
+        self.has_clients = False
         self.reaches: Callable[[str], bool] = lambda ip: False
         self._cpu_count = cpu_count
         self._memory_bytes = memory_bytes
@@ -219,6 +220,9 @@ class FakeHost:
 
     async def listening_sockets(self, pid: int) -> set[ListeningSocket]:
         return self.sockets(pid)
+
+    async def is_idle_server(self, pid: int) -> bool:
+        return not self.has_clients
 
     async def answers_ping(self, ip: str) -> bool:
         await trio.sleep(0.002)

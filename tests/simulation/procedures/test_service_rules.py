@@ -68,6 +68,22 @@ async def test_deleted_pod_runs_until_no_node_routes_to_it(tmp_path, autojump_cl
         assert (pod.status.pod_ip in backends(other)) == (load_seconds == math.inf)
 
 
+@pytest.mark.parametrize(
+    ("options", "has_clients", "is_early"), [(VOLUME, False, True), (VOLUME, True, False), ("", False, False)]
+)
+async def test_idle_pod_stops_early_if_its_successor_waits(tmp_path, autojump_clock, options, has_clients, is_early):
+    async with simulated_cluster(tmp_path) as cluster:
+        await cluster.run(deploy(cluster, "v1", f"--port 80 {options}"))
+        (pod,) = cluster.pods("shop-")
+        own = cluster.world.workers[pod.spec.node_name]
+        own.host.has_clients = has_clients
+        await cluster.run(f"delete pod {pod.metadata.name} --wait=false")
+        await trio.sleep(termination.SECONDS_MAX - 0.5)
+        assert (pod.metadata.uid not in {each.pod_uid for each in await live_sandboxes(own)}) == is_early
+        await trio.sleep(1.5)
+        assert pod.metadata.uid not in {each.pod_uid for each in await live_sandboxes(own)}
+
+
 @pytest.mark.parametrize("command", ["deploy", "move"])
 async def test_command_returns_after_a_slow_node_routes_to_the_new_pod(tmp_path, autojump_clock, command):
     async with simulated_cluster(tmp_path) as cluster:

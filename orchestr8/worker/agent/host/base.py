@@ -254,6 +254,10 @@ class Host(Protocol):
         """Return the TCP sockets that listen in the pod of a process."""
         ...
 
+    async def is_idle_server(self, pid: int) -> bool:
+        """Return whether the pod of a process listens on TCP ports, and has no clients outside the pod."""
+        ...
+
     async def answers_ping(self, ip: str) -> bool:
         """Return whether another host responds to ping."""
         ...

@@ -25,7 +25,7 @@ from orchestr8.distributions.table import HAPROXY
 from orchestr8.doctor.facts import resolv_conf
 from orchestr8.pki.encryption_keys import EncryptionKeys
 from orchestr8.rpc import ping
-from orchestr8.util.listening_sockets import ListeningSocket, listening_sockets
+from orchestr8.util.listening_sockets import ListeningSocket, is_idle_server, listening_sockets
 from orchestr8.util.user_namespace import mapped_ids
 from orchestr8.worker.agent.host import builtin_images, http_probe, measure, proxy_files
 from orchestr8.worker.agent.host.base import (
@@ -189,6 +189,9 @@ class LinuxHost:
 
     async def listening_sockets(self, pid: int) -> set[ListeningSocket]:
         return await self._in_thread(listening_sockets, pid)
+
+    async def is_idle_server(self, pid: int) -> bool:
+        return await self._in_thread(is_idle_server, pid)
 
     async def answers_ping(self, ip: str) -> bool:
         return await ping.is_reachable(ip)

@@ -8,7 +8,6 @@ from dataclasses import dataclass, field
 from orchestr8.api.pods.pod import Pod
 from orchestr8.worker.agent.deleted_logs import DeletedLogs
 from orchestr8.worker.agent.images.manager import ImageManager
-from orchestr8.worker.agent.outbox import PodName
 from orchestr8.worker.agent.plugins.manager import PluginManager
 from orchestr8.worker.agent.pods.addresses import Addresses, PolicyGate
 from orchestr8.worker.agent.pods.devices import DeviceManager
@@ -22,8 +21,9 @@ class NodeResources:
     """Facilities shared by all pods on a node.
 
     ``node_ips()`` returns the host's addresses, which host-network pods also use. ``allocatable()`` returns the node's
-    allocatable resources. ``wait_until_unused(pod)`` returns when no node sends requests to a deleted pod.
-    ``volume_refusal(pod)`` returns why a volume keeps the pod's containers from starting, or "".
+    allocatable resources. ``wait_until_unused(pod)`` returns when no node sends requests to a deleted pod, and says
+    whether it may stop as soon as it is idle. ``volume_refusal(pod)`` returns why a volume keeps the pod's containers
+    from starting, or "".
     """
 
     images: ImageManager
@@ -37,5 +37,5 @@ class NodeResources:
     policy_gate: PolicyGate
     node_ips: Callable[[], tuple[str, ...]]
     allocatable: Callable[[], Mapping[str, str]]
-    wait_until_unused: Callable[[PodName], Awaitable[None]]
+    wait_until_unused: Callable[[Pod], Awaitable[bool]]
     steps: StepQueue = field(default_factory=StepQueue)

@@ -81,7 +81,13 @@ class PodTask:
         self._woken = Wakeup()
         self._backoff = RetryBackoff()  # after unexpected errors
         self._changed_at = -math.inf
-        self._stop_delay = StopDelay(self.name.uid, lambda: context.assignments().slices(), self._wait_until_unused)
+        self._stop_delay = StopDelay(
+            self.name.uid,
+            lambda: context.assignments().slices(),
+            self._wait_until_unused,
+            self._is_idle,
+            self._woken.set,
+        )
         if sandbox is not None:
             now, ips = context.clock.monotonic_seconds(), self._sandbox_ips(sandbox)
             self._observed = ObservedPod(ips=ips, interrupted=interrupted).with_sandbox(sandbox, now)
@@ -301,9 +307,14 @@ class PodTask:
             wake_at = min(wake_at, serves_until, now + termination.POLL_SECONDS)
         return min(wake_at, now + left_seconds) if left_seconds > 0 else wake_at
 
-    async def _wait_until_unused(self) -> None:
+    async def _wait_until_unused(self) -> bool:
         with self.error_boundary("the wait for the other nodes"):
-            await self._node.wait_until_unused(self.name)
+            return await self._node.wait_until_unused(self.pod)
+        return False
+
+    async def _is_idle(self) -> bool:
+        pid = next((each.pid for each in self._observed.running() if each.pid), None)
+        return pid is not None and await self._context.host.is_idle_server(pid)
 
     async def _run_step(self, step: decision.PodStep) -> None:
         task = f"the pod step {type(step).__name__}"

@@ -12,11 +12,20 @@ from orchestr8.worker.agent.pods import termination
 
 
 class StopDelay:
-    """The delay of one pod's stop: a minimum time, and the wait for the other nodes' confirmations."""
+    """The delay of one pod's stop: a minimum time, and the wait for the other nodes' confirmations.
+
+    If ``wait_until_unused()`` returns true, the minimum time ends as soon as ``is_idle()``. Then ``wake`` is called.
+    """
 
     def __init__(
-        self, uid: str, slices: Callable[[], list[EndpointSlice]], wait_until_unused: Callable[[], Awaitable[None]]
+        self,
+        uid: str,
+        slices: Callable[[], list[EndpointSlice]],
+        wait_until_unused: Callable[[], Awaitable[bool]],
+        is_idle: Callable[[], Awaitable[bool]],
+        wake: Callable[[], None],
     ) -> None:
+        self._is_idle, self._wake = is_idle, wake
         self._uid, self._slices, self._wait_until_unused = uid, slices, wait_until_unused
         self._serving_until = -math.inf
         self._deadline, self._is_waiting = math.inf, False
@@ -45,6 +54,13 @@ class StopDelay:
         return max(self._serving_until, self._deadline if self._is_waiting else -math.inf)
 
     async def _wait(self) -> None:
+        may_stop_early = False
         with trio.move_on_at(self._deadline):
-            await self._wait_until_unused()
+            may_stop_early = await self._wait_until_unused()
         self._deadline = -math.inf
+        if may_stop_early:
+            with trio.move_on_at(self._serving_until):
+                while not await self._is_idle():  # noqa: ASYNC110 (the kernel sends no event)
+                    await trio.sleep(termination.POLL_SECONDS)
+                self._serving_until = -math.inf
+        self._wake()

@@ -5,7 +5,8 @@ A pod may be active for at most spec.activeDeadlineSeconds, counted from its sta
 A deleted pod that is a Service endpoint keeps serving briefly, as part of its grace period. Otherwise a program that
 closes its port immediately would refuse connections that nodes are still sending to it. The nodes confirm their rules
 (confirmations.py), but a minimum delay remains for clients that confirm nothing: open requests, proxies that connect to
-pods directly, and clients of headless Services.
+pods directly, and clients of headless Services. If no other pod can take over before this one stops, those clients have
+nowhere to go, so the delay lasts only while connections are open.
 
 Source: Kubernetes, "Pod Lifecycle" and the PodSpec reference.
 """
@@ -14,11 +15,13 @@ from __future__ import annotations
 
 import datetime as dt
 import math
+from collections import defaultdict
 from collections.abc import Iterable
 
-from orchestr8.api.network.request_holds import CONFIRM_SECONDS_MAX
+from orchestr8.api.network.request_holds import CONFIRM_SECONDS_MAX, ServiceName, service_name
 from orchestr8.api.network.service import EndpointSlice
 from orchestr8.api.pods.pod import Pod
+from orchestr8.api.storage.claim import PersistentVolumeClaim
 
 SECONDS_MAX = 2.0  # the minimum delay, unless the grace period is short
 POLL_SECONDS = 0.05  # interval between checks of the EndpointSlices
@@ -45,6 +48,17 @@ def serves_until(latest: float, pod_uid: str, slices: Iterable[EndpointSlice], n
         if endpoint.target_ref is not None and endpoint.target_ref.uid == pod_uid
     ]
     return latest if any(state is None or state.ready is not False or state.serving for state in states) else now
+
+
+def blocks_its_successor(uid: str, claims: Iterable[PersistentVolumeClaim], slices: Iterable[EndpointSlice]) -> bool:
+    """Return whether the pod is alone in its Services, and has a claim that its replacement must wait for."""
+    endpoints = defaultdict[ServiceName, set[str | None]](set)
+    for part in slices:
+        endpoints[service_name(part)].update(
+            each.target_ref.uid if each.target_ref else None for each in part.endpoints
+        )
+    is_alone = all(each == {uid} for each in endpoints.values() if uid in each)
+    return is_alone and any("ReadWriteOncePod" in each.spec.access_modes for each in claims)
 
 
 def active_seconds_left(pod: Pod, now: dt.datetime) -> float:

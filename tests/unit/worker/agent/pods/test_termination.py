@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import msgspec
 import pytest
 import trio
 from trio.testing import MockClock
 
 from orchestr8.api.meta import ObjectMeta, ObjectReference
 from orchestr8.api.network.request_holds import CONFIRM_SECONDS_MAX
-from orchestr8.api.network.service import Endpoint, EndpointConditions, EndpointSlice
+from orchestr8.api.network.service import SERVICE_NAME, Endpoint, EndpointConditions, EndpointSlice
+from orchestr8.api.storage.claim import PersistentVolumeClaim, PersistentVolumeClaimSpec
 from orchestr8.worker.agent.pods import termination
 from tests.support.agent.world import container, pod, world
 
@@ -38,6 +40,19 @@ def slice_of(conditions: EndpointConditions | None, uid: str = "uid-web") -> End
 )
 def test_endpoint_slices_decide_how_long_a_pod_serves(slices: list[EndpointSlice], until: float) -> None:
     assert termination.serves_until(12.0, "uid-web", slices, 10.0) == until
+
+
+@pytest.mark.parametrize(
+    ("mode", "other_service", "blocks"),
+    [("ReadWriteOncePod", "db", True), ("ReadWriteOncePod", "web", False), ("ReadWriteOnce", "db", False)],
+)
+def test_only_a_single_pod_with_an_exclusive_claim_blocks_its_successor(mode, other_service, blocks) -> None:
+    claim = PersistentVolumeClaim(spec=PersistentVolumeClaimSpec(access_modes=(mode,)))
+    slices = [
+        msgspec.structs.replace(part, metadata=ObjectMeta(labels={SERVICE_NAME: service}))
+        for part, service in ((slice_of(ENDING), "web"), (slice_of(UNREADY, "uid-other"), other_service))
+    ]
+    assert termination.blocks_its_successor("uid-web", [claim], slices) == blocks
 
 
 async def test_terminating_pod_keeps_serving_for_lagging_nodes(autojump_clock: MockClock) -> None:
