@@ -6,7 +6,7 @@
 
 local DIRECTORY = (os.getenv("RUN") or "."):gsub("/process%-%d+$", "")
 local MAP, TABLE = "held.map", "held"
-local POLL_MILLISECONDS = 100
+local POLL_MILLISECONDS, NEW_HOLD_MILLISECONDS = 100, 15
 local requests_max = tonumber(os.getenv("HOLD_REQUESTS_MAX")) or 4000 -- of all Services; one may use half
 
 local published = {} -- the contents of the map
@@ -114,9 +114,15 @@ local function write_report(path, text)
 end
 
 local function poll(report_path)
-    local holds = read_holds()
+    local holds, earlier, pause = read_holds(), published, POLL_MILLISECONDS
     publish(queue_limits(holds, next(holds) and core.backends[TABLE].stktable:dump()))
+    for address in pairs(holds) do
+        if not earlier[address] then -- another thread may have just let a request pass, which no server counts yet
+            holds[address], pause = nil, NEW_HOLD_MILLISECONDS
+        end
+    end
     write_report(report_path, report_text(holds))
+    return pause
 end
 
 -- A new process holds requests from its first one on.
@@ -126,10 +132,10 @@ core.register_task(function()
     local info = core.get_info()
     requests_max = math.min(requests_max, info.Maxconn // 4)
     while true do
-        local has_succeeded, why = pcall(poll, ("%s/held-%d"):format(DIRECTORY, info.Pid))
+        local has_succeeded, result = pcall(poll, ("%s/held-%d"):format(DIRECTORY, info.Pid))
         if not has_succeeded then -- without this task, no hold would end
-            core.Warning("cannot update the held requests: " .. tostring(why))
+            core.Warning("cannot update the held requests: " .. tostring(result))
         end
-        core.msleep(POLL_MILLISECONDS)
+        core.msleep(has_succeeded and result or POLL_MILLISECONDS)
     end
 end)

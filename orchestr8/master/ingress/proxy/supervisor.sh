@@ -25,10 +25,10 @@ authorities=/etc/ssl/certs/ca-certificates.crt
 [[ $ADDRESS == 0.0.0.0 && -e /proc/net/if_inet6 ]] && export IPV6=1
 [[ -s $authorities ]] && export AUTHORITIES=$authorities
 
-current='' old=() tried='' refusal='' looks=0 quiet_looks=0
+current='' alone='' old=() tried='' refusal='' looks=0 quiet_looks=0
 no_signals_since='' generation=0 current_run=$RUN retirer=() deadlines=()
 umask 077
-rm -f "$RUN/never"
+rm -f "$RUN/never" "$RUN/alone"
 mkfifo "$RUN/never"
 exec 3>&1 4<>"$RUN/never"
 
@@ -125,6 +125,8 @@ forget_ended() {
         fi
     done
     old=("${running[@]}")
+    # The worker then need not wait for the reports of older processes about held requests.
+    [[ $current != "$alone" ]] && ((${#old[@]} == 0)) && alone=$current && echo "$alone" >"$RUN/alone"
 }
 
 # Succeeds if the running binary or one of its libraries was replaced, for example by `apt upgrade`.
@@ -150,7 +152,7 @@ reload() {
 
 finish() {
     [[ $current ]] && retire_current
-    while forget_ended && ((${#old[@]})); do pause "$look_seconds"; done
+    while forget_ended; ((${#old[@]})); do pause "$look_seconds"; done
     exit 0
 }
 trap 'stopping=1' TERM INT

@@ -29,12 +29,14 @@ _LEFTOVER_SECONDS = 60
 class ProxyReport(msgspec.Struct, frozen=True, kw_only=True):
     """One process's number of unfinished requests, by the cluster IP of a Service that it holds.
 
-    ``is_current`` is set for the process that accepts new connections. ``written_at`` is a Unix time.
+    ``is_current`` is set for the process that accepts new connections, and ``is_alone`` if no older one is left.
+    ``written_at`` is a Unix time.
     """
 
     is_current: bool
     written_at: float
     in_flight: Mapping[str, int]
+    is_alone: bool = False
 
 
 def write_holds(directory: Path, text: str) -> bool:
@@ -50,7 +52,9 @@ def read_reports(directory: Path) -> list[ProxyReport]:
     """Return the reports, and remove those that exited processes have left behind."""
     reports = []
     with contextlib.suppress(OSError), os.scandir(directory) as entries:
-        current = _read(directory / "pid")[0].strip()
+        current, alone = _read(directory / "pid")[0].strip(), ""
+        with contextlib.suppress(OSError):
+            alone = _read(directory / "alone")[0].strip()
         for entry in itertools.islice(entries, _ENTRIES_MAX):
             if match := _REPORT_NAME.fullmatch(entry.name):
                 with contextlib.suppress(OSError):
@@ -58,7 +62,8 @@ def read_reports(directory: Path) -> list[ProxyReport]:
                     if written_at < time.time() - _LEFTOVER_SECONDS:
                         Path(entry.path).unlink()
                     counts = {address: int(count) for address, count in _REPORT_LINE.findall(text)}
-                    reports.append(ProxyReport(is_current=match[1] == current, written_at=written_at, in_flight=counts))
+                    role = {"is_current": match[1] == current, "is_alone": match[1] == current == alone}
+                    reports.append(ProxyReport(written_at=written_at, in_flight=counts, **role))
     return reports
 
 

@@ -172,16 +172,17 @@ class RequestHolds:
             return HoldState(is_in_force=False)
         if not names:
             return HoldState(is_in_force=True)
-        settled_at = max(self._watched_since[name] for name in names) + _SETTLE_SECONDS
+        asked_at = max(self._watched_since[name] for name in names)
         proxies = [await self._host.read_proxy_reports(uid) for uid in self._proxies()]
-        return hold_state(proxies, {cluster_ips[name] for name in names}, settled_at, self._clock.now().timestamp())
+        return hold_state(proxies, {cluster_ips[name] for name in names}, asked_at, self._clock.now().timestamp())
 
 
-def hold_state(proxies: Iterable[list[ProxyReport]], addresses: set[str], settled_at: float, now: float) -> HoldState:
+def hold_state(proxies: Iterable[list[ProxyReport]], addresses: set[str], asked_at: float, now: float) -> HoldState:
     """Combine the reports of each proxy's processes about the Services with these cluster IPs."""
     is_in_force, in_flight = True, 0
     for reports in proxies:
         recent = [each for each in reports if each.written_at > now - _REPORT_SECONDS]
+        settled_at = asked_at if any(each.is_alone for each in recent) else asked_at + _SETTLE_SECONDS
         is_in_force &= any(each.is_current and each.written_at >= settled_at for each in recent)
         is_in_force &= all(each.in_flight.keys() >= addresses for each in recent)
         in_flight += sum(each.in_flight.get(address, 0) for each in recent for address in addresses)

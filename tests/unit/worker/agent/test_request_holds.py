@@ -120,8 +120,8 @@ async def test_holder_ends_only_its_own_lease(nursery, autojump_clock):
     assert await node.held() == []
 
 
-def report(is_current, written_at, **in_flight):
-    return ProxyReport(is_current=is_current, written_at=written_at, in_flight=in_flight)
+def report(is_current, written_at, is_alone=False, **in_flight):
+    return ProxyReport(is_current=is_current, written_at=written_at, in_flight=in_flight, is_alone=is_alone)
 
 
 @pytest.mark.parametrize(
@@ -129,6 +129,9 @@ def report(is_current, written_at, **in_flight):
     [
         ([], False, 0),
         ([report(True, 98.5, web=0)], False, 0),  # from before the question
+        ([report(True, 98.5, is_alone=True, web=0)], False, 0),
+        ([report(True, 99.1, web=0)], False, 0),  # an old process may not have reported yet
+        ([report(True, 99.1, is_alone=True, web=0)], True, 0),
         ([report(False, 100, web=0)], False, 0),
         ([report(True, 100, db=0)], False, 0),
         ([report(True, 100, web=1, db=5), report(False, 100, web=2)], True, 3),

@@ -214,9 +214,14 @@ def test_report_counts_requests_in_flight_in_old_processes_but_not_held_ones(sit
     sites.post("shop")
     sites.settle()
     until("the request is counted", sites.in_flight, holds=lambda counts: counts == {SITES["shop"][0]: 1})
-    server.sendall(b"HTTP/1.1 204 No Content\r\n\r\n")
+    assert not any(each.is_alone for each in read_reports(sites.directory))
+    server.sendall(b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n")
     assert status(first) == 204
     until("nothing is in flight", sites.in_flight, holds=lambda counts: counts == {SITES["shop"][0]: 0})
+    first.close()
+    until(
+        "the old process has exited", lambda: any(each.is_alone for each in read_reports(sites.directory)), holds=bool
+    )
 
 
 def test_hold_expires_without_the_worker(sites):
