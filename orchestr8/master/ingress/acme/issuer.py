@@ -36,6 +36,7 @@ from orchestr8.errors import (
     Orchestr8Error,
     Unavailable,
 )
+from orchestr8.master.access.operation_requests import unfinished_requests
 from orchestr8.master.controllers.transactions import transactions
 from orchestr8.master.controllers.warm_ups import warm_up
 from orchestr8.master.ingress import classic as names
@@ -119,7 +120,7 @@ class _Issuer:
         self._web = web
         self._resolve = resolve
         self._dns = RecordPublisher(store, clock, self._write)
-        self._changed = trio.Event()
+        self._changed, self._awaited = trio.Event(), trio.Event()
         # Keyed by order and settings, so that a change to either resets the backoff.
         self._failures: dict[tuple[certificate_orders.CertificateOrder, AcmeSettings], backoff.Failures] = {}
         self._next_renewal_check: dict[str, float] = {}  # certificate identifier -> next check of its renewal window
@@ -133,6 +134,10 @@ class _Issuer:
                     async for batch in changes:
                         if any(change.key.kind in _KINDS or records.is_record(change.key) for change in batch):
                             self._changed.set()
+                        # An operation writes its Secrets before its Ingress, and then waits for the certificate.
+                        namespaces = {change.key.namespace for change in batch if change.key.kind == "Ingress"}
+                        if any(unfinished_requests(self._store.view(), each) for each in namespaces):
+                            self._awaited.set()
             except Expired:
                 continue  # the watch fell behind, so check everything
 
@@ -140,8 +145,9 @@ class _Issuer:
         while True:
             with trio.move_on_after(_CHECK_SECONDS):
                 await self._changed.wait()
-                await trio.sleep(_SETTLE_SECONDS)
-            self._changed = trio.Event()
+                with trio.move_on_after(_SETTLE_SECONDS):
+                    await self._awaited.wait()
+            self._changed, self._awaited = trio.Event(), trio.Event()
             settings = self._settings()
             if self._dns.refresh_credentials(settings.acme.dns01):
                 self._reset_dns01_backoff()

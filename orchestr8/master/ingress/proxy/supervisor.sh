@@ -15,7 +15,8 @@
 config=$1 data=$2
 export RUN=$3 ADDRESS=${ADDRESS:-0.0.0.0}
 look_seconds=${LOOK_SECONDS:-0.1}
-rest_seconds=${REST_SECONDS:-1}  # between two reloads
+rest_seconds=${REST_SECONDS:-1}  # between the reloads of a burst
+burst_seconds=${BURST_SECONDS:-2}
 looks_until_retry=50
 looks_until_update=${LOOKS_UNTIL_UPDATE:-600}
 old_processes_max=${OLD_PROCESSES_MAX:-100}
@@ -25,7 +26,7 @@ authorities=/etc/ssl/certs/ca-certificates.crt
 [[ $ADDRESS == 0.0.0.0 && -e /proc/net/if_inet6 ]] && export IPV6=1
 [[ -s $authorities ]] && export AUTHORITIES=$authorities
 
-current='' alone='' old=() tried='' refusal='' looks=0 quiet_looks=0
+current='' alone='' old=() tried='' refusal='' looks=0 quiet_looks=0 burst_until=0
 no_signals_since='' generation=0 current_run=$RUN retirer=() deadlines=()
 umask 077
 rm -f "$RUN/never" "$RUN/alone"
@@ -180,7 +181,9 @@ until [[ $stopping ]]; do
             echo "proxy: serves $version"
             report_no_signals
         fi
-        pause "$rest_seconds"
+        # A new site's certificate often follows its routes, so only the second reload in a row is followed by a rest.
+        ((SECONDS < burst_until)) && pause "$rest_seconds"
+        burst_until=$((SECONDS + burst_seconds))
     else
         pause "$look_seconds"
     fi

@@ -173,8 +173,9 @@ def test_package_update_starts_a_new_process_and_keeps_connections(tmp_path, ech
         opened.shutdown()
 
 
-def test_supervisor_has_a_cooldown_between_reloads(tmp_path, echoes):
-    with running_proxy(tmp_path, REST_SECONDS="3600") as proxy:
+def test_supervisor_has_a_cooldown_after_two_reloads(tmp_path, echoes):
+    with running_proxy(tmp_path, REST_SECONDS="3600", BURST_SECONDS="3600") as proxy:
+        proxy.serve(routes(echoes.start("earlier")))
         proxy.serve(routes(echoes.start("first")))
         proxy.hand_over(haproxy.configuration(routes(echoes.start("second"))))
         looked_until = time.monotonic() + 0.3  # thirty polls, if there were no cooldown

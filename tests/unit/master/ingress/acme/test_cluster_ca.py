@@ -125,3 +125,14 @@ def test_key_of_the_ca_cannot_sign_for_other_hosts(host: str, expected: bool) ->
     subject = certificates.CertificateSubject(host, "", serves=True, addresses=(host,))
     leaf = certificates.issue(authority, ca.new_key().public_key(), subject, NOW)
     assert is_trusted(leaf, authority.certificate_pem, host) == expected
+
+
+@pytest.mark.parametrize("busy", ["shop", "other"])
+async def test_only_an_operation_gets_its_certificate_without_a_pause(autojump_clock, nursery, monkeypatch, busy):
+    monkeypatch.setattr("orchestr8.master.ingress.acme.issuer.unfinished_requests", lambda view, name: name == busy)
+    world = World()
+    nursery.start_soon(world.lead)
+    await trio.sleep(1)
+    world.store.put(site())
+    await trio.sleep(0.1)
+    assert (world.secret("shop") is not None) == (busy == "shop")
