@@ -38,6 +38,9 @@ _SSH_OPTIONS = (
     *("GlobalKnownHostsFile=/dev/null", "ConnectTimeout=30", "ServerAliveInterval=15", "ServerAliveCountMax=4"),
 )
 
+_FileIdentity = tuple[int, int, int, int]
+_checked_programs: dict[str, _FileIdentity | None] = {}  # asking for the version takes as long as listing a repository
+
 
 @dataclass(frozen=True, slots=True)
 class Invocation:
@@ -59,7 +62,9 @@ async def find_restic() -> str:
     program = installed_restic()
     if program is None:
         raise ResticFailed(f"restic is not installed, and a pip installation does not include it. {_HOW_TO_INSTALL}")
-    printed = b""
+    identity, printed = _identify_file(program), b""
+    if identity is not None and _checked_programs.get(program) == identity:
+        return program
     with contextlib.suppress(OSError):
         printed = (await run_program([program, "version"], seconds=_VERSION_SECONDS)).stdout
     version = re.match(rb"restic (\d+)\.(\d+)", printed)
@@ -68,7 +73,17 @@ async def find_restic() -> str:
     major, minor = int(version[1]), int(version[2])
     if (major, minor) < _VERSION_MIN:
         raise ResticFailed(f"{program} is version {major}.{minor}, which is too old. {_HOW_TO_INSTALL}")
+    _checked_programs[program] = identity
     return program
+
+
+def _identify_file(path: str) -> _FileIdentity | None:
+    """Return a value that changes when the file is replaced or rewritten."""
+    try:
+        status = Path(path).stat()
+    except OSError:
+        return None
+    return status.st_dev, status.st_ino, status.st_size, status.st_ctime_ns
 
 
 def remove_abandoned_files(work_directory: Path) -> None:

@@ -39,6 +39,20 @@ async def test_missing_restic_says_how_to_get_it(tmp_path: Path, monkeypatch: py
         await program.find_restic()
 
 
+async def test_version_is_checked_again_only_if_the_program_has_changed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("PATH", str(tmp_path))
+    (restic := tmp_path / "restic").touch(0o755)
+    restic.write_text(f"#!/bin/sh\necho run >>{tmp_path}/runs\necho restic 0.18.1\n")
+    assert [await program.find_restic() for _ in range(3)] == [str(restic)] * 3
+    assert (tmp_path / "runs").read_text() == "run\n"
+    restic.write_text("#!/bin/sh\necho restic 0.14.0\n")
+    for _ in range(2):
+        with pytest.raises(ResticFailed, match="too old"):
+            await program.find_restic()
+
+
 def test_least_recently_used_cache_goes_first(tmp_path: Path) -> None:
     for age, name in enumerate(("new", "old")):
         (tmp_path / "cache" / name).mkdir(parents=True)
