@@ -6,7 +6,7 @@ import contextlib
 import math
 import os
 import subprocess
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -15,7 +15,7 @@ import trio
 from orchestr8 import limits
 from orchestr8.backup.restic.output import Diagnostics, ResticFailed
 from orchestr8.backup.restic.program import Invocation
-from orchestr8.util.async_programs import RunningProgram, open_program
+from orchestr8.util.async_programs import open_program
 from orchestr8.util.confinement import ConfinedView
 from orchestr8.util.descriptors import closing_fd
 from orchestr8.util.processor_time import charge_process
@@ -50,14 +50,14 @@ async def run_restic(
     *,
     on_line: Callable[[bytes], None] = lambda line: None,
     output_fd: int | None = None,
-    read_input: Callable[[], Awaitable[bytes]] | None = None,
+    stdin: bytes = b"",
     directory: ConfinedView | Path = Path("/"),
     is_live_copy: bool = False,
     timeout_seconds: float = limits.VOLUME_COPY_SECONDS,
 ) -> Diagnostics:
     """Run a restic command to its end. Raises ResticFailed.
 
-    Standard output goes to ``output_fd`` if that is given, and otherwise to ``on_line``.
+    Standard output goes to ``output_fd`` if that is given, and otherwise to ``on_line``. ``stdin`` must fit a pipe.
     """
     diagnostics = Diagnostics(invocation.secrets, is_live_copy=is_live_copy)
     command = arguments[0]
@@ -85,13 +85,13 @@ async def run_restic(
             start_new_session=True,
             **_location_options(directory, invocation.environment),
         ) as restic:
-            async with trio.open_nursery() as feeding:
-                feeding.start_soon(_feed, restic, read_input)
-                while chunk := await restic.receive():
-                    output.add(chunk)
-                charge_process(restic.process.pid)
-                exit_code = (await restic.finish()).returncode
-                feeding.cancel_scope.cancel()
+            if stdin:
+                await restic.send(stdin)
+            await restic.close_input()
+            while chunk := await restic.receive():
+                output.add(chunk)
+            charge_process(restic.process.pid)
+            exit_code = (await restic.finish()).returncode
     output.flush()
     errors.flush()
     if exit_code is None and not diagnostics.is_hopeless:
@@ -113,12 +113,6 @@ def _open_lifeline() -> Iterator[int]:
     watched, lifeline = os.pipe()
     with closing_fd(lifeline), closing_fd(watched):
         yield watched
-
-
-async def _feed(restic: RunningProgram, read_input: Callable[[], Awaitable[bytes]] | None) -> None:
-    if read_input is not None:
-        await restic.send(await read_input())
-    await restic.close_input()
 
 
 class _Lines:

@@ -8,7 +8,7 @@ import functools
 import os
 import secrets
 import stat
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 import msgspec
@@ -55,26 +55,16 @@ class PendingBackup:
         if order := order_after(self._time, (each.order for each in earlier)):
             self._labels.append(f"{tags.ORDER}={order.isoformat()}")
         self._snapshot_id = ""
-        self._is_complete = trio.Event()
 
     async def save(
         self, directory: Path, source: ConfinedView | Path, on_progress: OnProgress, guard: Guard | None
     ) -> BackupRecord:
-        """Save the files and the receipt. Both programs start at once, so that their key derivations overlap."""
-        failures: list[ResticFailed | OSError] = []
+        """Save the files and then the receipt.
 
-        async def run_step(step: Callable[[], Awaitable[None]]) -> None:
-            try:
-                await step()
-            except (ResticFailed, OSError) as error:
-                failures.append(error)
-                nursery.cancel_scope.cancel()
-
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(run_step, functools.partial(self.save_files, directory, source, on_progress, guard))
-            nursery.start_soon(run_step, self.save_receipt)
-        if failures:
-            raise failures[0]
+        The two programs must not overlap: restic pauses for five seconds if a lock vanishes while it reads the locks.
+        """
+        await self.save_files(directory, source, on_progress, guard)
+        await self.save_receipt()
         assert self.record is not None
         return self.record
 
@@ -103,19 +93,11 @@ class PendingBackup:
             await save_note(self._invocation, saved, tags.files_tags(tags.CHANGED, changed))
         self.record = msgspec.structs.replace(saved.to_record(), changed=changed, left_out=survey.left_out)
         self._snapshot_id = saved.id
-        self._is_complete.set()
 
     async def save_receipt(self) -> None:
-        """Wait until the files are saved. The receipt's earlier time keeps it from being restic's `latest`."""
-
-        async def confirmation() -> bytes:
-            await self._is_complete.wait()
-            return f"{self._snapshot_id}\n".encode()
-
-        arguments = backup_arguments(tags.RECEIPT_HOST, self._time - dt.timedelta(milliseconds=1), self._shared)
-        await run_restic(
-            self._invocation, [*arguments, "--force", "--stdin", "--stdin-filename", "receipt"], read_input=confirmation
-        )
+        """Call this once the files are saved."""
+        assert self._snapshot_id
+        await _save_reference(self._invocation, tags.RECEIPT_HOST, self._snapshot_id, self._time, self._shared)
 
     async def _read(
         self, source: ConfinedView | Path, labels: Sequence[str], on_progress: OnProgress, *, may_change: bool
@@ -149,14 +131,19 @@ class PendingBackup:
 
 
 async def save_note(invocation: Invocation, backup: Snapshot, labels: Sequence[str]) -> None:
-    async def content() -> bytes:
-        await trio.lowlevel.checkpoint()
-        return f"{backup.id}\n".encode()
-
     shared = [f"{name}={backup.tag(name)}" for name in (tags.RUN, tags.VOLUME)]
-    time = backup.time.astimezone(dt.UTC) - dt.timedelta(milliseconds=1)
-    arguments = backup_arguments(tags.NOTE_HOST, time, [*shared, *labels])
-    await run_restic(invocation, [*arguments, "--force", "--stdin", "--stdin-filename", "note"], read_input=content)
+    await _save_reference(invocation, tags.NOTE_HOST, backup.id, backup.time, [*shared, *labels])
+
+
+async def _save_reference(
+    invocation: Invocation, host: str, backup_id: str, time: dt.datetime, labels: Sequence[str]
+) -> None:
+    """Save a receipt or a note. Its earlier time keeps it from being restic's `latest`."""
+    arguments = backup_arguments(host, time.astimezone(dt.UTC) - dt.timedelta(milliseconds=1), labels)
+    name = host.removeprefix(f"{tags.FILES_HOST}-")
+    await run_restic(
+        invocation, [*arguments, "--force", "--stdin", "--stdin-filename", name], stdin=f"{backup_id}\n".encode()
+    )
 
 
 def backup_arguments(host: str, time: dt.datetime, labels: Sequence[str]) -> list[str]:
