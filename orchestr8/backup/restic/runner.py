@@ -33,7 +33,7 @@ from orchestr8.backup.restic.output import (
 )
 from orchestr8.backup.restic.process import run_restic
 from orchestr8.backup.restic.program import KEY_HINT, Invocation, find_restic, prepare_invocation
-from orchestr8.backup.restic.quick_key import build_key_file, upload_key_file
+from orchestr8.backup.restic.quick_key import build_key_file, create_in_bucket, upload_key_file
 from orchestr8.backup.restic.saving import STALLED_SECONDS, OnProgress, PendingBackup, backup_arguments, save_note
 from orchestr8.backup.restic.snapshots import Snapshot, complete_backups, expired_snapshots
 from orchestr8.errors import Orchestr8Error
@@ -310,8 +310,9 @@ class Restic:
         return printed
 
     async def _create(self) -> None:
-        await self._run(["init"], timeout_seconds=_QUICK_SECONDS)
-        await self._add_quick_key()
+        if not await create_in_bucket(self._repository):
+            await self._run(["init"], timeout_seconds=_QUICK_SECONDS)
+            await self._add_quick_key()
 
     async def _add_quick_key(self) -> None:
         """The repository works without it, and the next prune tries again."""

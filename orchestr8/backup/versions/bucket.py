@@ -171,6 +171,15 @@ class BucketRepository:
                 if name == part or part.endswith("/"):
                     yield [each._replace(name=name) for each in versions][::-1]
 
+    def has_files_besides(self, name: str) -> bool:
+        """Return whether another file is present. This also works on servers without versions."""
+
+        def find() -> bool:
+            listed = self._client.list_objects(self._name, self._prefix, recursive=True)
+            return any(each.object_name != self._prefix + name for each in listed)
+
+        return self._call(find)
+
     def read(self, version: FileVersion) -> bytes:
         def read() -> bytes:
             data = self._client.get_object(self._name, self._prefix + version.name, version_id=version.id).data
