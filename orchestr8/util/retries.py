@@ -1,4 +1,4 @@
-"""Exponential backoff, and a limit on the attempts of a write that may conflict. Pure."""
+"""Exponential backoff, the pauses of a poll, and a limit on the attempts of a write that may conflict. Pure."""
 
 from __future__ import annotations
 
@@ -9,6 +9,12 @@ from orchestr8.errors import AlreadyExists, Conflict, NotFound, Orchestr8Error
 # A transaction fails with one of these if an object that it compares was changed, deleted or created meanwhile.
 OUTDATED_VIEW = (Conflict, NotFound, AlreadyExists)
 _DOUBLINGS_MAX = 64
+_POLL_SECONDS_MIN, _POLLS_PER_WAIT = 0.01, 10
+
+
+def poll_pause(waited_seconds: float, longest_seconds: float) -> float:
+    """Return the pause before the next look at a condition, which lengthens the wait by at most a tenth."""
+    return min(max(waited_seconds / _POLLS_PER_WAIT, _POLL_SECONDS_MIN), longest_seconds)
 
 
 class Backoff(NamedTuple):

@@ -24,6 +24,7 @@ from orchestr8.master.sources.release_history import KEPT_CAUSE
 from orchestr8.master.state.concealment import reveal
 from orchestr8.problems import CrashLog
 from orchestr8.util.log_excerpt import EXCERPT_READ_BYTES
+from orchestr8.util.retries import poll_pause
 
 _POLL_SECONDS, _LOG_SECONDS = 0.05, 15.0
 
@@ -53,6 +54,7 @@ class ReleaseSession(RequesterApi):
         self.can_return = False
         self.deadline = 0.0
         self._is_undoing = is_undoing
+        self._step, self._step_since = "", 0.0
 
     @property
     def is_overdue(self) -> bool:
@@ -79,13 +81,17 @@ class ReleaseSession(RequesterApi):
         updates = ObservedApplication(self.view, self.namespace, self.name).updates
         return bool(self.request.updates.every_seconds or updates.every_seconds)
 
-    async def pause(self, step: str, seconds: float = _POLL_SECONDS, *, is_failing: bool = False) -> None:
+    async def pause(self, step: str, seconds: float | None = None, *, is_failing: bool = False) -> None:
         """Show what the release is waiting for, and wait a moment. Raises Conflict if it was cancelled."""
+        if step != self._step:
+            self._step, self._step_since = step, trio.current_time()
         self.run.progress.step(step)
         is_failing &= self.can_return
         if is_failing != self.run.operation.status.is_failing:
             await self.run.write(is_failing=is_failing)
-        await trio.sleep(seconds)
+        await trio.sleep(
+            poll_pause(trio.current_time() - self._step_since, _POLL_SECONDS) if seconds is None else seconds
+        )
         if not self._is_undoing:
             self.run.check_cancelled()
 

@@ -33,6 +33,7 @@ from orchestr8.master.state.cluster_settings import cluster_settings
 from orchestr8.master.state.service_ports import backend_mismatches
 from orchestr8.master.status.problems.cluster import pod_problem
 from orchestr8.util.async_programs import in_background
+from orchestr8.util.retries import poll_pause
 
 _POLL_SECONDS = 0.1
 _SERVER_ERROR_SECONDS = 3.0  # an old pod may still receive a request, and an application may be warming up
@@ -118,7 +119,7 @@ class ReleaseSites:
                 previous, since = obstacle, trio.current_time()
             if obstacle is None or session.is_overdue or trio.current_time() >= since + obstacle.patience_seconds:
                 break
-            await pause(obstacle, 1.0 if error else _POLL_SECONDS)
+            await pause(obstacle, 1.0 if error else poll_pause(trio.current_time() - started, _POLL_SECONDS))
         if obstacle is not None and not error:
             ingress = session.view.get(Ingress, session.namespace, self._ingress) if results else None
             if ingress and not obstacle.hint and (wrong := next(backend_mismatches(session.view, ingress), None)):

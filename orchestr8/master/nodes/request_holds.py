@@ -14,6 +14,7 @@ from orchestr8.master.state.proxy_pods import proxy_nodes
 from orchestr8.rpc.methods import StreamOpener
 from orchestr8.rpc.methods.workers import PROXY_HOLD, HoldParams, HoldState
 from orchestr8.store.view import View
+from orchestr8.util.retries import poll_pause
 
 _POLL_SECONDS = 0.1
 _CALL_SECONDS = 3.0
@@ -41,13 +42,13 @@ async def wait_until_quiet(sessions: StreamOpener, view: View, params: HoldParam
     """Wait, for a limited time, until every proxy holds the Services' new requests and has none in flight."""
 
     async def wait_for(node: str) -> None:
-        deadline = math.inf
+        started, deadline = trio.current_time(), math.inf
         while (state := await _call(sessions, node, params)) is not None:
             if state.is_in_force:
                 deadline = min(deadline, trio.current_time() + _IN_FLIGHT_SECONDS)
                 if not state.in_flight or trio.current_time() >= deadline:
                     return
-            await trio.sleep(_POLL_SECONDS)
+            await trio.sleep(poll_pause(trio.current_time() - started, _POLL_SECONDS))
 
     with trio.move_on_after(CONFIRM_SECONDS_MAX):
         async with trio.open_nursery() as nursery:

@@ -23,6 +23,7 @@ from orchestr8.master.state.protocols import NodeStore
 from orchestr8.rpc.methods import RpcCall
 from orchestr8.rpc.methods.workers import RULES_LOADED, RulesParams
 from orchestr8.rpc.service import MASTERS, RpcPeer, RpcService
+from orchestr8.util.retries import poll_pause
 from orchestr8.util.wakeup import Wakeup
 
 _POLL_SECONDS = 0.05
@@ -68,11 +69,12 @@ class RuleConfirmations:
 
         A node that does not respond is assumed to have the rules after ``silence_seconds``.
         """
+        started = trio.current_time()
         with trio.move_on_after(limits.RULES_SECONDS_MAX):
             for stored in list(self._store.view().stored_list("Service", namespace)):
                 await trio.lowlevel.checkpoint()
                 while has_outdated_slices(self._store.view(), stored.key):  # noqa: ASYNC110 (only for a moment)
-                    await trio.sleep(_POLL_SECONDS)
+                    await trio.sleep(poll_pause(trio.current_time() - started, _POLL_SECONDS))
             await self.wait_for_slices(namespace, silence_seconds)
 
     async def wait_for_slices(self, namespace: str, silence_seconds: float = limits.RULES_SILENCE_SECONDS) -> None:
@@ -106,8 +108,12 @@ class RuleConfirmations:
                         )
 
     async def _poll_masters(self) -> None:
+        busy_since = -math.inf
         while True:
+            idle_since = trio.current_time()
             await self._poll_due.wait()
+            if trio.current_time() - idle_since >= _POLL_SECONDS:
+                busy_since = trio.current_time()
             params = RulesParams(self._awaited)
             reports = [self._report(params), *await self._sessions.ask_masters(MASTER_RULES, params)]
             loaded = {node: revision for report in reports for node, revision in report.loaded.items()}
@@ -116,7 +122,8 @@ class RuleConfirmations:
             self._slowest = min((each.slowest for each in reports if each.slowest is not None), default=math.inf)
             self._polled.set()
             self._polled = trio.Event()
-            await trio.sleep(_POLL_SECONDS if len(loaded) <= _MANY_NODES else _SLOW_POLL_SECONDS)
+            pause = poll_pause(trio.current_time() - busy_since, _POLL_SECONDS)
+            await trio.sleep(pause if len(loaded) <= _MANY_NODES else _SLOW_POLL_SECONDS)
 
     async def _handle_poll(self, peer: RpcPeer, params: RulesParams) -> RulesReport:
         self._sessions.check_master(peer)

@@ -76,6 +76,7 @@ from orchestr8.store.plan import PlannedEvent
 from orchestr8.store.view import View
 from orchestr8.util.clock import to_seconds
 from orchestr8.util.names import is_generated_for
+from orchestr8.util.retries import poll_pause
 
 T = TypeVar("T")
 Step = Callable[[View], TransactionStep | None]
@@ -319,14 +320,14 @@ async def _wait_to_begin(run: OperationRun, kind: OperationType) -> None:
 
 async def wait_for_starting(run: OperationRun, deployments: Collection[str]) -> None:
     """Let the Deployments that are starting become ready, for a limited time."""
-    schedule_by = trio.current_time() + _SCHEDULE_SECONDS
+    started = trio.current_time()
     with trio.move_on_after(_READY_SECONDS):
         for name in deployments:
             while pods := _starting_pods(run.deps.store.view(), run.operation.namespace, name):
-                if trio.current_time() > schedule_by and not any(pod.spec.node_name for pod in pods):
+                if trio.current_time() > started + _SCHEDULE_SECONDS and not any(pod.spec.node_name for pod in pods):
                     break
                 run.progress.step(f"waiting for deployment/{name} to start")
-                await trio.sleep(POLL_SECONDS)
+                await trio.sleep(poll_pause(trio.current_time() - started, POLL_SECONDS))
     if deployments:
         await run.deps.wait_for_rules(run.operation.namespace)
 

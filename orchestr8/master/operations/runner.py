@@ -112,9 +112,10 @@ class _SourceRunner:
                         self._runs[key] = StartedJob(job, self._turns)
                         nursery.start_soon(self._repeat, self._runs[key])
                     self._runs[key].job = job
+                batch_until = trio.current_time() + _BATCH_SECONDS  # so only a burst of changes is delayed
                 with trio.move_on_at(next_tick(_POLL_SECONDS)):
                     await self._changed.wait()
-                    await trio.sleep(_BATCH_SECONDS)
+                    await trio.sleep_until(batch_until)
 
     async def _watch(self, topic: Key) -> None:
         while True:

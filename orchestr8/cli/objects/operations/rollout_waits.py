@@ -15,6 +15,7 @@ from orchestr8.cli.output.failures import FAILED, TIMED_OUT, Failure
 from orchestr8.cli.output.wrapping import echo
 from orchestr8.cli.transport.cluster import Cluster, ResourceRef
 from orchestr8.errors import Forbidden, NotFound
+from orchestr8.util.retries import poll_pause
 from orchestr8.util.terminal_text import sanitized
 
 _POLL_SECONDS = 0.2
@@ -26,7 +27,7 @@ def wait_rolled_out(cluster: Cluster, item: ResourceRef, namespace: str, wait_se
 
     A persistent problem ends the wait early.
     """
-    deadline = cluster.clock.monotonic_seconds() + wait_seconds
+    deadline = (started := cluster.clock.monotonic_seconds()) + wait_seconds
     finder = PodProblemFinder(cluster)
     with printing.ProgressLine() as progress:
         while True:
@@ -44,7 +45,7 @@ def wait_rolled_out(cluster: Cluster, item: ResourceRef, namespace: str, wait_se
                 hint = f"for details: orchestr8 describe {quote(item.text)} -n {namespace}"
                 raise with_problem(Failure(text, hint, TIMED_OUT if timed_out else FAILED), finder.problem)
             progress.update(text, finder.problem["cause"] if finder.problem else "")
-            cluster.clock.sleep(_POLL_SECONDS)
+            cluster.clock.sleep(poll_pause(cluster.clock.monotonic_seconds() - started, _POLL_SECONDS))
     echo(text)
 
 

@@ -86,7 +86,7 @@ class CopySession(ReleaseSession):
     async def remove(self, keys: Iterable[ObjectKey]) -> None:
         await remove_objects(self, [Removal.of(live) for key in keys if (live := await self.find(*key))])
 
-    async def pause(self, step: str, seconds: float = 0.1, *, is_failing: bool = False) -> None:
+    async def pause(self, step: str, seconds: float | None = None, *, is_failing: bool = False) -> None:
         await super().pause(f"rehearsing: {step}", seconds, is_failing=is_failing)
 
     def print(self, kind: str, *lines: str) -> None:

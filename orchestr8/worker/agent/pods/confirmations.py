@@ -24,10 +24,10 @@ from orchestr8.rpc.methods.nodes import (
     AwaitRulesParams,
     call_master,
 )
+from orchestr8.util.retries import poll_pause
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.pods.termination import POLL_SECONDS, blocks_its_successor
 
-_FIRST_POLL_SECONDS = 0.005
 _LAST_REQUESTS_SECONDS = 0.5  # for the requests that the slowest node sent just before it loaded its rules
 
 
@@ -45,10 +45,9 @@ async def wait_until_unused(
 ) -> bool:
     """Wait for the nodes, and return whether only open connections remain as a reason for the minimum delay."""
     # The change that shows the pod as terminating also says whether its Service is held.
-    pause = _FIRST_POLL_SECONDS
-    while connection() and _slices_with(assignments(), pod, is_terminating=False):
-        await trio.sleep(pause)
-        pause = min(2 * pause, POLL_SECONDS)
+    started = trio.current_time()
+    while connection() and _slices_with(assignments(), pod, is_terminating=False):  # noqa: ASYNC110 (no event)
+        await trio.sleep(poll_pause(trio.current_time() - started, POLL_SECONDS))
     is_current = connection() is not None
 
     def blocks_successor() -> bool:

@@ -12,10 +12,10 @@ from collections.abc import Awaitable, Callable
 import trio
 
 from orchestr8.api.pods.pod import Probe
+from orchestr8.util.retries import poll_pause
 
 NORMAL_START_SECONDS = 60.0  # extra attempts end after this
 _PAUSE_SECONDS_MIN = 0.02
-_PAUSES_PER_AGE = 10  # so the pauses lengthen a start by at most a tenth
 _FIRST_EXEC_SECONDS_MAX = 1.0  # a container may declare a port that it never opens
 
 
@@ -23,7 +23,7 @@ def early_pause(age_seconds: float, spent_seconds: float) -> float:
     """Return the pause before an extra attempt. It grows with the time spent on probing, which slows costly probes."""
     if age_seconds >= NORMAL_START_SECONDS:
         return math.inf
-    return max(_PAUSE_SECONDS_MIN, age_seconds / _PAUSES_PER_AGE, spent_seconds)
+    return max(_PAUSE_SECONDS_MIN, poll_pause(age_seconds, math.inf), spent_seconds)
 
 
 class ProbeSchedule:
