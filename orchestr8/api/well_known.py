@@ -4,6 +4,9 @@ This module has no imports, so the CLI can use it cheaply. Source: Kubernetes, "
 Taints".
 """
 
+# The API group of orchestr8's own built-in kinds
+GROUP = "orchestr8.io"
+
 # Node labels
 HOSTNAME_LABEL = "kubernetes.io/hostname"
 OS_LABEL = "kubernetes.io/os"

@@ -46,8 +46,8 @@ from orchestr8.api.machinery.shape import fields_of
 from orchestr8.api.meta import Object, ObjectMeta
 from orchestr8.api.network.load_balancer import LoadBalancerSettings, check_pools
 from orchestr8.api.validation.field_errors import FieldErrors
+from orchestr8.api.well_known import GROUP
 
-GROUP = "orchestr8.io"
 NAME = "cluster"
 
 

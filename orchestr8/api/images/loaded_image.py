@@ -10,13 +10,13 @@ import datetime as dt
 import re
 from typing import Annotated
 
-from orchestr8.api.cluster.settings import GROUP
 from orchestr8.api.fields import ApiStruct, Int64, about, always, empty
 from orchestr8.api.images.names import normalize
 from orchestr8.api.machinery.columns import AGE, NAME, Cell, Column, age
 from orchestr8.api.machinery.kind import STATUS, Kind
 from orchestr8.api.meta import Object, ObjectMeta
 from orchestr8.api.validation.field_errors import FieldErrors
+from orchestr8.api.well_known import GROUP
 
 FETCHING, LOADED, FAILED = "Fetching", "Loaded", "Failed"
 # Annotations of a LoadedImage.

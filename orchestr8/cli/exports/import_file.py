@@ -8,7 +8,7 @@ from pathlib import Path
 
 import click
 
-from orchestr8.api.cluster.settings import GROUP
+from orchestr8.api.well_known import GROUP
 from orchestr8.cli.exports.import_classes import missing_classes
 from orchestr8.cli.exports.import_directory import ImportOptions, import_directory
 from orchestr8.cli.exports.validation import FILE_BYTES, REJECTIONS, check_manifests, read_manifests

@@ -17,7 +17,7 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.api.access.rules import Attributes
-from orchestr8.api.cluster.settings import GROUP
+from orchestr8.api.well_known import GROUP
 from orchestr8.errors import BadRequest, NotFound, Orchestr8Error
 from orchestr8.master.apiserver.audit import AuditEntry, recorded_resource
 from orchestr8.master.apiserver.deps import FeatureDeps

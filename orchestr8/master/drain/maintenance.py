@@ -10,9 +10,9 @@ from orchestr8.api.access.rules import Attributes
 from orchestr8.api.cluster.drain import DRAIN_NAMESPACE
 from orchestr8.api.cluster.maintenance_settings import next_opening, window_zone
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.cluster.settings import GROUP, NAME
+from orchestr8.api.cluster.settings import NAME
 from orchestr8.api.machinery.conditions import find_condition
-from orchestr8.api.well_known import AUTOMATIC_UPDATES, REBOOT_REQUIRED
+from orchestr8.api.well_known import AUTOMATIC_UPDATES, GROUP, REBOOT_REQUIRED
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.apiserver.messages import Response, json_response

@@ -12,11 +12,11 @@ import pytest
 from orchestr8.api import kinds
 from orchestr8.api.cluster.image_settings import NewestImage
 from orchestr8.api.cluster.network_settings import NodeOverlay
-from orchestr8.api.cluster.settings import GROUP
 from orchestr8.api.core.events import EventSource, EventsV1Event
 from orchestr8.api.custom.definition import JSONSchemaProps
 from orchestr8.api.fields import ApiStruct
 from orchestr8.api.machinery.shape import Shape, fields_of, reachable
+from orchestr8.api.well_known import GROUP
 from orchestr8.api.workloads import autoscaling
 from orchestr8.api.workloads.replicas import Scale
 

@@ -22,7 +22,10 @@ HEAVY = [
     "msgspec",
     "msgpack",
     "pysyncobj",
+    "orchestr8.api.cluster.settings",
+    "orchestr8.api.images.dockerfile",
     "orchestr8.api.kinds",
+    "orchestr8.applications.starter.dockerfile",
     "orchestr8.client.manifests",
     "orchestr8.client.proxy",
     "orchestr8.master",
@@ -63,6 +66,11 @@ def test_apply_finds_the_model_of_a_common_kind_without_the_registry(name):
 
 def test_apply_does_not_import_all_kinds():
     assert loaded("apply", "--help") == ["msgspec", "orchestr8.client.manifests"]
+
+
+@pytest.mark.parametrize("command", ["deploy", "rollback"])
+def test_release_of_an_image_imports_neither_builds_nor_kinds(command):
+    assert loaded(command, "--help") == ["msgspec"]
 
 
 def test_help_imports_no_heavy_modules():

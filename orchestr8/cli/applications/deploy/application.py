@@ -18,12 +18,11 @@ from orchestr8.applications.plan import object_key
 from orchestr8.applications.release_request import ReleaseRequest, check_request
 from orchestr8.applications.update import object_names
 from orchestr8.cli.applications.app_releases import preview_release, run_release
-from orchestr8.cli.applications.builds.images import BuildRequest, build_image, prepare_image
+from orchestr8.cli.applications.builds.request import BuildRequest
 from orchestr8.cli.applications.databases.lookup import database_variables
 from orchestr8.cli.applications.deploy.branch import warn_if_following
 from orchestr8.cli.applications.deploy.deleted_data import IGNORE, release_asking_about_data
 from orchestr8.cli.applications.deploy.env_files import with_env_files, with_remembered_env_files, without_env_files
-from orchestr8.cli.applications.deploy.public_variables import with_public_variables
 from orchestr8.cli.applications.deploy.reporting import keeping_stdout_for_objects
 from orchestr8.cli.applications.deploy.request import DeployRequest
 from orchestr8.cli.applications.deploy.source_options import store_arguments
@@ -145,6 +144,9 @@ def _before_build(request: ReleaseRequest, deployment: Document | None, failed: 
 
 
 def _with_build(cluster: Cluster, request: ReleaseRequest, source: BuildRequest, *, dry_run: bool) -> ReleaseRequest:
+    from orchestr8.cli.applications.builds.images import build_image, prepare_image
+    from orchestr8.cli.applications.deploy.public_variables import with_public_variables
+
     source = with_public_variables(cluster, request.application, source)
     built, pending = (build_image(cluster, source, dry_run=True), None) if dry_run else prepare_image(cluster, source)
     details = ImageDetails(

@@ -19,7 +19,6 @@ from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.cli.applications.builds.secrets import parse_build_secrets
 from orchestr8.cli.applications.deploy.application import deploy_image
 from orchestr8.cli.applications.deploy.deleted_data import deleted_data_option
-from orchestr8.cli.applications.deploy.directory import deploy_directory
 from orchestr8.cli.applications.deploy.hosts import parse_hosts, redirect_option
 from orchestr8.cli.applications.deploy.parsing import (
     is_git_url,
@@ -315,4 +314,6 @@ def deploy(
     elif image:
         deploy_image(cluster, sender, request)
     else:
+        from orchestr8.cli.applications.deploy.directory import deploy_directory
+
         deploy_directory(cluster, sender, request)

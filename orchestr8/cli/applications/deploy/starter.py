@@ -11,7 +11,6 @@ from pathlib import Path
 import click
 
 from orchestr8.api.images.builds import DOCKERFILE_NAMES
-from orchestr8.applications.starter.dockerfile import compose_starter
 from orchestr8.applications.starter.project import FILE_BYTES, SourceTree
 from orchestr8.cli.applications.builds.context import read_text
 from orchestr8.cli.output import printing
@@ -49,6 +48,8 @@ def ensure_dockerfile(
     """Raises Failure unless the directory has a Dockerfile afterwards. No file is overwritten."""
     if any(os.path.lexists(directory / each) for each in DOCKERFILE_NAMES):
         return
+    from orchestr8.applications.starter.dockerfile import compose_starter
+
     missing = f"cannot build {directory}: {directory / 'Dockerfile'} does not exist"
     try:
         starter = compose_starter(SourceTree(FilesOnDisk(directory), build_args, variables))
