@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 _LISTENING = "0A"  # include/net/tcp_states.h
 _IDLE_STATES = (_LISTENING, "05", "06")  # in FIN_WAIT2 and TIME_WAIT, the client has received everything
-_TABLES = ("tcp", "tcp6")
+_TABLES = {"tcp": "sockstat", "tcp6": "sockstat6"}  # with the files that count their sockets
 _SOCKETS_MAX, _CONNECTIONS_MAX = 1_000, 20_000
 
 
@@ -45,11 +45,15 @@ def is_idle_server(pid: int) -> bool:
 def _read_sockets(pid: int, table: str) -> Iterator[tuple[str, str, int]]:
     """Yield the state, local address and local port of each socket."""
     # The process may have just exited, or the host has no IPv6.
-    with contextlib.suppress(OSError), Path(f"/proc/{pid}/net/{table}").open(encoding="ascii") as lines:
-        for line in itertools.islice(lines, 1, None):
-            _, local, _, state, *_ = line.split()
-            address, _, port = local.partition(":")
-            yield state, address, int(port, 16)
+    with contextlib.suppress(OSError):
+        # Reading even an empty table takes milliseconds, because the kernel walks the hash table of all namespaces.
+        if f"{table.upper()}: inuse 0" in Path(f"/proc/{pid}/net/{_TABLES[table]}").read_text(encoding="ascii"):
+            return
+        with Path(f"/proc/{pid}/net/{table}").open(encoding="ascii") as lines:
+            for line in itertools.islice(lines, 1, None):
+                _, local, _, state, *_ = line.split()
+                address, _, port = local.partition(":")
+                yield state, address, int(port, 16)
 
 
 def _is_loopback(digits: str) -> bool:
