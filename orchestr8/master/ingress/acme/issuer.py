@@ -136,7 +136,8 @@ class _Issuer:
                             self._changed.set()
                         # An operation writes its Secrets before its Ingress, and then waits for the certificate.
                         namespaces = {change.key.namespace for change in batch if change.key.kind == "Ingress"}
-                        if any(unfinished_requests(self._store.view(), each) for each in namespaces):
+                        namespaces |= {each.key.name.partition(".")[2] for each in batch if records.is_record(each.key)}
+                        if any(unfinished_requests(self._store.view(), each) for each in namespaces - {""}):
                             self._awaited.set()
             except Expired:
                 continue  # the watch fell behind, so check everything
