@@ -45,10 +45,11 @@ from orchestr8.worker.runtime.podman_layers import image_layer_digests
 _SPACE_HINT = (
     "A build needs several times the size of its new layers. To see what holds the space, run `orchestr8 status`"
 )
-_POLL_SECONDS = 0.02
+_POLL_SECONDS = 0.01
 _QUEUE_POLL_SECONDS = 1.0
 _QUEUE_LIMITS = QueueLimits(limits.BUILDS_AT_ONCE, limits.PREVIEW_BUILDS_AT_ONCE, limits.SIBLING_PREVIEW_BUILDS_AT_ONCE)
 _PRUNE_SECONDS = 3600.0
+_ROLLOUT_SECONDS = 2.0  # measuring the caches would slow the start of the new image
 _MEASURE_SECONDS = 2.0
 _MEASURE_SHARE = 10  # measuring a large cache takes at most this fraction of the time
 
@@ -96,6 +97,7 @@ class BuildService:
             await trio.sleep((trio.current_time() - started) * _MEASURE_SHARE)
             with trio.move_on_after(_PRUNE_SECONDS):
                 await self._build_ended.wait()
+                await trio.sleep(_ROLLOUT_SECONDS)
 
     async def remove_oldest_cache(self) -> bool:
         """Remove the least recently used cache that no build is using, and return whether there was one."""
@@ -160,13 +162,15 @@ class BuildService:
                 await self._files.contexts.of(request.namespace).remove(request.context)
             if not request.is_untrusted and request.context not in in_use:
                 await self._context.host.blobs.remove(request.context)
-        if task and _is_build_pod(task.pod) and (state := task.observed.latest(task.pod.spec.containers[0].name)):
-            await self._context.runtime.stop_container(state.id, 1)
+        if task and _is_build_pod(task.pod):
+            await self._wait_for_pod(request.pod_uid, lambda task: task.status.phase != "Pending")
+            if state := task.observed.latest(task.pod.spec.containers[0].name):
+                await self._context.runtime.stop_container(state.id, 1)
 
     async def _build_in_turn(self, request: BuildParams, stream: ReplyStream[BuildEvent]) -> BuildResult:
         if request.secrets:
             await stream.send(BuildEvent(has_secrets=True))
-        task = await self._wait_for_pod(request.pod_uid)
+        task = await self._wait_for_pod(request.pod_uid, lambda _: True)  # it starts while the build is prepared
         if request.is_untrusted and task.pod.spec.host_users is not False:
             raise BadRequest("a build pod needs a user namespace: set hostUsers to false")
         namespace = task.pod.metadata.namespace
@@ -234,8 +238,8 @@ class BuildService:
                 del self._running[namespace]
                 self._build_ended.set()
 
-    async def _wait_for_pod(self, uid: str) -> PodTask:
-        """Wait until the build pod is running, at which point its network and network policies are in place."""
+    async def _wait_for_pod(self, uid: str, is_ready: Callable[[PodTask], bool]) -> PodTask:
+        """Wait until the node has admitted the build pod, and it ``is_ready``."""
         with trio.move_on_after(limits.PODMAN_CALL_SECONDS):
             while True:
                 if why := self._context.rejected_pods.get(uid):
@@ -246,7 +250,7 @@ class BuildService:
                     raise BadRequest(f"a build pod needs the label {BUILD_LABEL}, limits and its own network")
                 if pod and pod.has_finished:
                     raise Unavailable(f"the build pod has stopped: {pod.status.message or pod.status.phase}")
-                if task and task.status.phase == "Running":
+                if task and (is_ready(task) or task.is_terminating):
                     return task
                 await trio.sleep(_POLL_SECONDS)
         raise Unavailable("the build pod did not start: see `orchestr8 events -A`")
@@ -268,8 +272,8 @@ class BuildService:
         cache = await trio.to_thread.run_sync(self._files.open_cache, image_directory, name)
         context = await self._find_context(request, namespace)
         workspace = await trio.to_thread.run_sync(self._files.prepare, namespace, image_directory, context, usable)
-        observed = task.observed
-        if observed.sandbox is None or task.is_terminating or RESOLV_CONF not in observed.paths:
+        observed = (await self._wait_for_pod(request.pod_uid, _has_network)).observed
+        if observed.sandbox is None or task.is_terminating:
             raise Unavailable("the build pod was stopped: run the command again")
         job = BuildJob(
             namespace=namespace,
@@ -351,6 +355,11 @@ class BuildService:
             return found.id
         await stream.send(BuildEvent(output=f"Pulling {image}\n"))
         return (await self._images.pull(image, policy, secrets, lambda _: None, pod.metadata.namespace)).image.id
+
+
+def _has_network(task: PodTask) -> bool:
+    """A pod is attached only after its network policies are in place."""
+    return bool(task.observed.attached_netns) and RESOLV_CONF in task.observed.paths
 
 
 def _is_build_pod(pod: Pod) -> bool:

@@ -151,6 +151,17 @@ async def test_wait_ends_with_its_pod_and_is_bounded(autojump_clock, building_no
         assert "it waited 100 s" in node.error("patient") and list(node.started) == ["stuck"]
 
 
+async def test_pod_of_a_build_that_fails_before_its_start_is_stopped_too(autojump_clock, building_node):
+    async with building_node() as node:
+        limited = container(resources=ResourceRequirements(limits={"cpu": "1", "memory": "1Gi"}, requests={"cpu": "0"}))
+        early = pod("early", containers=(limited,), restart_policy="Never")
+        node.world.cluster.put(with_metadata(early, labels={BUILD_LABEL: ""}))
+        node.events["early"] = []
+        await node._follow("early", BuildParams(pod_uid="uid-early", context=CONTEXT, dockerfile="0"))
+        assert node.error("early") == "done"
+        await node.until(lambda: node.world.cluster.phase("uid-early") in ("Succeeded", "Failed"))
+
+
 async def test_leftovers_are_removed_and_disk_pressure_stops_every_build(autojump_clock, building_node):
     async with building_node() as node:
         await trio.sleep(10)
