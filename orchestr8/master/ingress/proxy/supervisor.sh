@@ -16,7 +16,7 @@ config=$1 data=$2
 export RUN=$3 ADDRESS=${ADDRESS:-0.0.0.0}
 look_seconds=${LOOK_SECONDS:-0.1}
 rest_seconds=${REST_SECONDS:-1}  # between the reloads of a burst
-burst_seconds=${BURST_SECONDS:-2}
+burst_seconds=${BURST_SECONDS:-1}
 looks_until_retry=50
 looks_until_update=${LOOKS_UNTIL_UPDATE:-600}
 old_processes_max=${OLD_PROCESSES_MAX:-100}
