@@ -163,8 +163,12 @@ def controllers(
         ),
         _controller("reboot-controller", reboot, "Node"),
         _controller("extended-resource-controller", extended_resources, "Node"),
-        _controller("deployment-controller", deployment, "Deployment", "ReplicaSet", "Pod", pause_seconds=0.02),
-        _controller("replicaset-controller", replicaset, *_REPLICA_SET_KINDS, pause_seconds=0.05, names=names),
+        _controller(
+            "deployment-controller", deployment, "Deployment", "ReplicaSet", "Pod", pause_seconds=0.02, burst=10
+        ),
+        _controller(
+            "replicaset-controller", replicaset, *_REPLICA_SET_KINDS, pause_seconds=0.05, burst=10, names=names
+        ),
         _controller("statefulset-controller", statefulset, *_STATEFUL_SET_KINDS, pause_seconds=0.02),
         _controller("cronjob-controller", cronjob, "CronJob", "Job", pause_seconds=0.5),
         _controller("job-controller", job, "Job", "Pod", pause_seconds=0.02, names=names),
@@ -182,6 +186,7 @@ def controllers(
             "Endpoints",
             "Node",
             pause_seconds=0.1,
+            burst=10,
         ),
         _controller("endpoint-mirroring-controller", endpoint_mirroring, "Endpoints", "Service", "EndpointSlice"),
         _controller(
@@ -255,7 +260,7 @@ def controllers(
 
 
 def _controller(
-    name: str, implementation: Any, *kinds: str, pause_seconds: float = 0.0, **arguments: Any
+    name: str, implementation: Any, *kinds: str, pause_seconds: float = 0.0, burst: int = 0, **arguments: Any
 ) -> Controller:
     """Build a controller from the module or class that defines its functions.
 
@@ -269,6 +274,7 @@ def _controller(
         decide=partial(decide, **arguments),
         kinds=frozenset(kinds) or None,
         pause_seconds=pause_seconds,
+        burst=burst,
         subjects=_SUBJECTS.get(implementation, ()),
         warm_caches=getattr(implementation, "warm_caches", None),
         after_denial=getattr(implementation, "after_denial", None),

@@ -60,6 +60,7 @@ class Controller(msgspec.Struct, frozen=True):
     decide: Callable[[View, Key, Moment], Plan]
     kinds: frozenset[str] | None = None
     pause_seconds: float = 0.0
+    burst: int = 0  # the pauses that a quiet key may skip, so that the steps of one pod's start do not each wait
     subjects: tuple[str, ...] = ()
     warm_caches: WarmUp | None = None
     after_denial: Callable[[View, Key, Moment, Denial], Plan] | None = None

@@ -18,10 +18,14 @@ _COMPACT_ABOVE = 64
 
 
 class KeyQueue:
-    """Queue of keys to reconcile. ``pause_seconds`` is the cooldown after each reconcile of a key."""
+    """Queue of keys to reconcile. ``pause_seconds`` is the cooldown after each reconcile of a key.
 
-    def __init__(self, pause_seconds: float) -> None:
-        self._pause_seconds = pause_seconds
+    A key that has been quiet may skip up to ``burst`` cooldowns, so its average rate stays the same.
+    """
+
+    def __init__(self, pause_seconds: float, burst: int = 0) -> None:
+        self._pause_seconds, self._burst = pause_seconds, burst
+        self._rested_at: OrderedDict[Key, float] = OrderedDict()  # when a key has its whole burst again
         self._due: OrderedDict[Key, None] = OrderedDict()  # emptying a dict from the front takes quadratic time
         self._at: dict[Key, float] = {}
         self._cooling_down: dict[Key, bool] = {}  # True if the key changed during its cooldown
@@ -46,9 +50,18 @@ class KeyQueue:
     def done(self, key: Key, now: float) -> None:
         """Start the cooldown of a key that was just reconciled, and cancel its scheduled requeue."""
         self._at.pop(key, None)
-        if self._pause_seconds:
+        if self._pause_seconds and not self._spend_burst(key, now):
             self._cooling_down[key] = False
             self._push(now + self._pause_seconds, key)
+
+    def _spend_burst(self, key: Key, now: float) -> bool:
+        """Return whether the key may skip this cooldown."""
+        while self._rested_at and next(iter(self._rested_at.values())) <= now:
+            self._rested_at.popitem(last=False)
+        rested_at = max(self._rested_at.pop(key, now), now) + self._pause_seconds
+        limit = now + self._burst * self._pause_seconds
+        self._rested_at[key] = min(rested_at, limit + self._pause_seconds)
+        return rested_at <= limit
 
     def hold(self, key: Key, now: float, seconds: float) -> None:
         """Postpone any reconcile of a key until ``seconds`` have passed. This does not queue the key."""

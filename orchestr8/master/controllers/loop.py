@@ -194,7 +194,7 @@ class _Worker:
     def __init__(self, controller: Controller, context: _Context) -> None:
         self._controller = controller
         self._context = context
-        self._queue = KeyQueue(controller.pause_seconds)
+        self._queue = KeyQueue(controller.pause_seconds, controller.burst)
         self._failures: dict[Key, _Failures] = {}
         self._cpu_seconds: dict[Key, float] = defaultdict(float)  # of the keys in the current round
         self._woken = trio.Event()

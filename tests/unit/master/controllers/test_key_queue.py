@@ -104,3 +104,18 @@ def test_hold_postpones_changes_and_timers_but_does_not_queue_the_key():
     assert table.next_due() == math.inf
     table.add(B)
     assert taken(table, 11.0) == [B]
+
+
+def test_a_quiet_key_skips_a_few_cooldowns_but_a_busy_one_keeps_its_rate():
+    table, key = KeyQueue(1.0, burst=3), Key("Service", "default", "web")
+
+    def count_reconciles(start, seconds):
+        count = 0
+        for step in range(seconds * 16):
+            table.add(key)
+            if table.pop(now := start + step / 16):
+                table.done(key, now)
+                count += 1
+        return count
+
+    assert [count_reconciles(0, 1), count_reconciles(1, 20), count_reconciles(100, 1)] == [4, 20, 4]
