@@ -11,7 +11,7 @@ from orchestr8.doctor.exchange import Instruments
 from orchestr8.master.audit.log import AuditLog
 from orchestr8.master.ingress.acme import client as acme
 from orchestr8.master.nodes.host_probes import Ping, WorkerProbe
-from orchestr8.master.notifications import delivery
+from orchestr8.master.notifications.notifier import Deliver
 from orchestr8.master.sources import git
 from orchestr8.master.state.encryption import StateEncryption
 from orchestr8.master.status.cluster_status import PortProbe
@@ -49,7 +49,7 @@ class MasterContext:
     trust_storage: TrustStorage | None = None  # None: new CAs and revocations are kept only in memory
     inbox: UpgradeHost | None = None  # None: this master does not take part in `orchestr8 upgrade`
     read_commit: git.ReadCommit | None = None  # None: git sources are not synced
-    deliver: delivery.Deliver | None = None  # None: no notifications are sent
+    deliver: Deliver | None = None  # None: no notifications are sent
     history: EncryptedDisk | None = None  # None: history only goes back as far as the watch window
     reboot_reason: RebootReason | None = None  # None: the host's updates are not checked
     rebooter: Rebooter | None = None  # None: the master cannot have its host rebooted

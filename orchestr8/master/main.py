@@ -58,8 +58,7 @@ from orchestr8.master.nodes.pod_certificates import pod_certificate_service
 from orchestr8.master.nodes.service import NodeService
 from orchestr8.master.nodes.tokens import node_token_service
 from orchestr8.master.notifications import crash_logs
-from orchestr8.master.notifications.delivery import deliver
-from orchestr8.master.notifications.notifier import Notifier
+from orchestr8.master.notifications.notifier import Notifier, deliver_over_network
 from orchestr8.master.notifications.route import NotificationRoute
 from orchestr8.master.route_table import route_table
 from orchestr8.master.scheduler.loop import run_scheduler
@@ -170,7 +169,7 @@ async def run_master(settings: MasterSettings, lifetime: Lifetime) -> None:
                 trust_storage=tls,
                 inbox=Inbox(MASTER),
                 read_commit=read_commit,
-                deliver=deliver,
+                deliver=deliver_over_network,
                 history=EncryptedDisk(history, keys),
                 reboot_reason=read_reboot_reason,
                 rebooter=own_rebooter(),

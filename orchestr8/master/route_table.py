@@ -12,7 +12,6 @@ from orchestr8.master.audit.search import AuditSearch
 from orchestr8.master.dashboard import join_token
 from orchestr8.master.dashboard.sessions import BrowserSessions
 from orchestr8.master.grants import route as grants
-from orchestr8.master.history import route as history_route
 from orchestr8.master.history import workload_revisions
 from orchestr8.master.history.application_releases import read_releases
 from orchestr8.master.history.recorder import History
@@ -78,6 +77,12 @@ async def _answer_feature(name: str, deps: ApiDeps, call: Call) -> AnyResponse:
     return await _import_handler(name)(deps, call)
 
 
+async def _answer_history(history: History, deps: ApiDeps, call: Call) -> AnyResponse:
+    from orchestr8.master.history.route import answer
+
+    return await answer(history, survey_trash, deps, call)
+
+
 # The routes that have no state of their own.
 ROUTES: Mapping[str, OwnRoute] = {
     **{name: functools.partial(_answer_feature, name) for name in _FEATURE_ROUTES},
@@ -108,7 +113,7 @@ def route_table(
         **ROUTES,
         "app-usage": functools.partial(application_usage.answer, functools.partial(read_releases, history)),
         "audit": audit.answer,
-        "history": functools.partial(history_route.answer, history, survey_trash),
+        "history": functools.partial(_answer_history, history),
         "logs": LogsRoute().answer,
         "revisions": functools.partial(workload_revisions.answer, history),
         "session": sessions.answer,

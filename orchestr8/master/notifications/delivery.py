@@ -13,7 +13,7 @@ import os
 import smtplib
 import socket
 import ssl
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from typing import Any, BinaryIO, cast
 
 import trio
@@ -31,7 +31,6 @@ from orchestr8.outbound.proxies import DEFAULT_PORTS, HttpProxy, ProxyError
 from orchestr8.util.names import host_port
 from orchestr8.version import VERSION
 
-Deliver = Callable[[Settings, EncodedNotice, AddressGuard | None], Awaitable[str]]
 _CONNECT_SECONDS = 5  # per IP address
 _REPLY_BYTES = 64 * limits.KIB
 _BODY_SECONDS = 3  # a server that has sent its status has the message, even if it never ends the response

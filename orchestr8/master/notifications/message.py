@@ -6,8 +6,6 @@ import datetime as dt
 import re
 import textwrap
 from collections.abc import Callable, Iterator, Mapping
-from email import policy
-from email.message import EmailMessage
 from email.utils import format_datetime
 
 import msgspec
@@ -45,6 +43,9 @@ class EncodedNotice(msgspec.Struct, frozen=True, kw_only=True):
 
 def mail(settings: Settings, notice: Notice, envelope: Envelope) -> EncodedNotice:
     """Return a plain-text email. Headers never contain text from a problem."""
+    from email import policy  # large, and most clusters send no mail
+    from email.message import EmailMessage
+
     message, headline = EmailMessage(policy.SMTP), format_headline(notice, envelope)
     message["From"] = settings.sender
     message["To"] = ", ".join(settings.recipients)

@@ -22,7 +22,7 @@ from orchestr8.error_boundary import ErrorBoundary, raising, run_with_restarts
 from orchestr8.errors import Orchestr8Error, Unavailable
 from orchestr8.logs import get_logger
 from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.notifications import decide, delivery, heartbeats, message, record, webhooks
+from orchestr8.master.notifications import decide, heartbeats, message, record, webhooks
 from orchestr8.master.notifications.channels import Channel, Settings, channels
 from orchestr8.master.notifications.crash_logs import lost_owner_removals, with_crash_logs
 from orchestr8.master.notifications.decide import Notice
@@ -34,12 +34,19 @@ from orchestr8.store.command import Delete, Txn
 from orchestr8.util.dashboard_urls import page_address
 from orchestr8.util.wakeup import next_tick
 
+Deliver = Callable[[Settings, message.EncodedNotice, AddressGuard | None], Awaitable[str]]
 POLL_SECONDS = 10
 _RETRY_DELAYS_SECONDS = (5, 15, 45, 120)  # five attempts in total
 _BETWEEN_MESSAGES_SECONDS = 30
 _WHILE_FAILING_SECONDS = 300
 # Applies separately to cluster-wide and namespace channels, and to alerts and heartbeats, so that none delays another.
 _CONCURRENT_SENDS = 3
+
+
+async def deliver_over_network(settings: Settings, encoded: message.EncodedNotice, guard: AddressGuard | None) -> str:
+    from orchestr8.master.notifications.delivery import deliver  # see optional_features.py
+
+    return await deliver(settings, encoded, guard)
 
 
 @dataclass(slots=True)
@@ -58,7 +65,7 @@ class _ChannelState:
 class Notifier:
     """Sends one master's notifications. ``server`` is its API URL; ``ranges`` are the pod and Service CIDRs."""
 
-    def __init__(self, deps: ApiDeps, deliver: delivery.Deliver, me: str, server: str, ranges: Sequence[str]) -> None:
+    def __init__(self, deps: ApiDeps, deliver: Deliver, me: str, server: str, ranges: Sequence[str]) -> None:
         self.me = me
         self._deps = deps
         self._deliver = deliver

@@ -30,7 +30,7 @@ from orchestr8.master.apiserver.deps import ApiDeps
 from orchestr8.master.context import MasterContext
 from orchestr8.master.ingress.acme.client import WebClient
 from orchestr8.master.main import serve_master
-from orchestr8.master.notifications.delivery import Deliver
+from orchestr8.master.notifications.notifier import Deliver
 from orchestr8.master.sources.git import ReadCommit
 from orchestr8.master.status.reboot_check import Rebooter
 from orchestr8.pki import ca

@@ -10,6 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 from orchestr8.master import leader_tasks, optional_features, route_table
+from orchestr8.master.notifications import notifier
 from orchestr8.master.sources import git
 from orchestr8.master.storage import jobs
 from orchestr8.master.whatif import scenarios
@@ -36,7 +37,7 @@ def test_replaceable_features_are_imported_at_startup(monkeypatch, tmp_path, tre
 
 
 def test_list_matches_the_imports_inside_functions():
-    trees = [ast.parse(inspect.getsource(each)) for each in (leader_tasks, route_table, git, jobs, scenarios)]
+    trees = [ast.parse(inspect.getsource(each)) for each in (leader_tasks, route_table, git, jobs, scenarios, notifier)]
     imports = [node for tree in trees for node in ast.walk(tree) if isinstance(node, ast.ImportFrom)]
     assert {each.module for each in imports if each.col_offset} == set(optional_features.MODULES)
 

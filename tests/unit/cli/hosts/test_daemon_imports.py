@@ -16,7 +16,15 @@ with daemons.loading_role():
     import orchestr8.{role}.main
 print(*sys.modules)
 """
-NEVER_AT_STARTUP = {"anyio", "h2", "re2", "orchestr8.cli.hosts.masters.membership", "orchestr8.cli.transport.cluster"}
+NEVER_AT_STARTUP = {
+    "anyio",
+    "asyncio",
+    "email.policy",
+    "h2",
+    "re2",
+    "orchestr8.cli.hosts.masters.membership",
+    "orchestr8.cli.transport.cluster",
+}
 
 
 @pytest.mark.slow
@@ -27,6 +35,20 @@ NEVER_AT_STARTUP = {"anyio", "h2", "re2", "orchestr8.cli.hosts.masters.membershi
 def test_daemon_starts_without_rarely_used_libraries(role: str, unneeded: set[str]) -> None:
     loaded = subprocess.check_output([sys.executable, "-c", LOAD_ROLE.format(role=role)], text=True).split()
     assert set(loaded) & (NEVER_AT_STARTUP | unneeded) == set()
+
+
+@pytest.mark.slow
+def test_loading_freezes_no_garbage() -> None:
+    script = LOAD_ROLE.format(role="worker") + "import gc; gc.unfreeze(); print(gc.collect())"
+    assert subprocess.check_output([sys.executable, "-c", script], text=True).split()[-1] == "0"
+
+
+@pytest.mark.slow
+def test_structlog_still_reaches_asyncio() -> None:
+    script = LOAD_ROLE.format(role="worker") + (
+        "import asyncio, structlog; asyncio.run(structlog.get_logger().ainfo('from-asyncio'))"
+    )
+    assert "from-asyncio" in subprocess.check_output([sys.executable, "-c", script], text=True)
 
 
 @pytest.mark.slow
