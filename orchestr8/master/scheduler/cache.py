@@ -41,8 +41,9 @@ from orchestr8.store.command import Key
 from orchestr8.store.stored import StoredObject
 from orchestr8.store.view import Change, View
 
-# Maximum number of cached static scores. Beyond it, the least recently used requirements are evicted.
-STATIC_SCORES_CACHED = 200_000
+# Beyond either limit, the least recently used requirements are evicted. Each release and each volume brings new ones,
+# which take kilobytes even in a cluster of one node.
+STATIC_SCORES_CACHED, REQUIREMENTS_CACHED = 200_000, 1_000
 UNFIT = -1
 
 
@@ -230,7 +231,7 @@ class SchedulerCache:
         """Return the cached scores for ``requirements``, and count one more search."""
         cached_scores = self._static_scores.pop(requirements, None)
         if cached_scores is None:
-            limit = STATIC_SCORES_CACHED // max(1, len(self._nodes))
+            limit = min(REQUIREMENTS_CACHED, STATIC_SCORES_CACHED // max(1, len(self._nodes)))
             while len(self._static_scores) >= max(1, limit):
                 del self._static_scores[next(iter(self._static_scores))]
             cached_scores = StaticScores(requirements)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import weakref
+
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -9,7 +11,7 @@ from hypothesis import strategies as st
 from orchestr8.api.cluster.node import Taint
 from orchestr8.api.pods.pod import ContainerPort, PreferredSchedulingTerm, Toleration
 from orchestr8.master.scheduler import cycle
-from orchestr8.master.scheduler.cache import SchedulerCache
+from orchestr8.master.scheduler.cache import REQUIREMENTS_CACHED, SchedulerCache
 from orchestr8.master.scheduler.cycle import in_scheduling_order, schedule
 from orchestr8.master.scheduler.filters import DYNAMIC_FILTERS, STATIC_FILTERS
 from orchestr8.master.scheduler.info import NodeAllocation, NodeInfo, PodInfo
@@ -24,6 +26,16 @@ def placed(made: SchedulerCache) -> dict[str, str]:
 def test_pod_is_placed_on_the_least_allocated_node() -> None:
     made = cluster([node("a"), node("b")], [pod("busy", cpu="2", memory="4Gi", on="a"), pod("new", cpu="1")])
     assert placed(made) == {"new": "b"}
+
+
+def test_small_cluster_forgets_the_requirements_of_deleted_pods() -> None:
+    made, remembered = cluster([node("a")]), weakref.WeakSet()
+    for number in range(2 * REQUIREMENTS_CACHED):
+        made.put(once := pod("once", image=f"web:{number}"))
+        remembered.update(each.family.requirements for each in waiting(made))
+        assert placed(made) == {"once": "a"}
+        made.remove_pod(once.metadata.namespace, "once")
+    assert len(remembered) == REQUIREMENTS_CACHED
 
 
 def test_pods_without_requests_are_still_spread() -> None:
