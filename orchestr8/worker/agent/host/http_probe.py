@@ -7,6 +7,7 @@ response. Source: Kubernetes, "Configure Liveness, Readiness and Startup Probes"
 from __future__ import annotations
 
 import functools
+import socket
 import ssl
 import string
 from urllib.parse import quote, urljoin, urlsplit
@@ -40,9 +41,27 @@ async def get(request: HttpRequest) -> tuple[int, str]:
 async def connect(host: str, port: int) -> trio.SocketStream:
     """Connect to a port. Raises OSError, including for an invalid host name."""
     try:
-        return await trio.open_tcp_stream(host, port)
+        return await (_connect_to_ipv4 if _is_ipv4(host) else trio.open_tcp_stream)(host, port)
     except ValueError as error:
         raise OSError(f"{host!r} is not a valid host name") from error
+
+
+def _is_ipv4(host: str) -> bool:
+    try:
+        return bool(socket.inet_pton(socket.AF_INET, host))
+    except OSError:
+        return False
+
+
+async def _connect_to_ipv4(address: str, port: int) -> trio.SocketStream:
+    """Most probes go to a pod's address, and need neither a lookup nor a task for each result of it."""
+    connection = trio.socket.socket(socket.AF_INET)
+    try:
+        await connection.connect((address, port))
+    except BaseException:
+        connection.close()
+        raise
+    return trio.SocketStream(connection)
 
 
 def failure_reason(error: OSError) -> str:

@@ -263,7 +263,8 @@ class _Prober:
             problem = error.message or "failed"
         self.totals.record("failed" if problem else "successful", trio.current_time() - started_at)
         self.counts = count_result(self.counts, probe, not problem)
-        self.schedule.is_starting &= bool(problem)
+        if not problem:
+            self.schedule.record_success()
         return problem
 
     def _record_error(self, error: ProbeErrored, seconds: float) -> None:

@@ -28,10 +28,12 @@ from orchestr8.worker.agent.host.volumes import freezer
 from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
 from orchestr8.worker.agent.node.kubelet_api import series
 from orchestr8.worker.agent.pods.observed import ProbeState
+from orchestr8.worker.agent.pods.probe_schedule import ProbeSchedule
 from orchestr8.worker.agent.pods.probes import (
     ContainerProbes,
     ProbeCounts,
     ProbeTotals,
+    _Prober,
     count_result,
     port_number,
     run_handler,
@@ -297,3 +299,18 @@ async def test_a_long_output_keeps_its_first_and_last_line(lines, message):
     with pytest.raises(ProbeFailed) as caught:
         await run_handler(probe, Pod(), Container(name="a"), "id", runtime=Mock(exec=run), **unused)
     assert caught.value.message == message
+
+
+async def test_passing_probes_share_whole_seconds_and_failing_ones_keep_their_period(autojump_clock, nursery) -> None:
+    async def attempt(probe: Probe) -> None:
+        times.append(trio.current_time())
+        await trio.sleep(0.01)
+        if len(times) > 3:
+            raise ProbeFailed("down")
+
+    times: list[float] = []
+    await trio.sleep(0.3)
+    schedule = ProbeSchedule(probe := Probe(period_seconds=5), AsyncMock(), is_starting=False)
+    nursery.start_soon(_Prober("Readiness", probe, schedule, attempt, Mock(), ProbeTotals()).run_periodically, Mock())
+    await trio.sleep(26)
+    assert times == pytest.approx([0.3, 5, 10, 15, 20.01, 25.02])
