@@ -16,7 +16,7 @@ from orchestr8 import limits
 from orchestr8.error_boundary import ErrorBoundary
 from orchestr8.errors import Orchestr8Error
 from orchestr8.worker.runtime.base import ExecSpec, RuntimeUnavailable
-from orchestr8.worker.runtime.processes import end_exec_monitor
+from orchestr8.worker.runtime.processes import end_exec_monitor, read_last_pid
 from orchestr8.worker.runtime.sessions import PodmanExec, create_exec, start_exec
 
 _WAIT_SECONDS = 5  # how long a caller, or a stopping worker, waits for the cleanup
@@ -47,6 +47,7 @@ class _ExecOwner:
         self._socket_path = socket_path
         self._session_id = session_id
         self._tty = tty
+        self._after_pid = read_last_pid()
         self._result: PodmanExec | Orchestr8Error = RuntimeUnavailable("the worker is stopping")
         self._started, self._released, self._finished = trio.Event(), trio.Event(), trio.Event()
         self._scope = trio.CancelScope(shield=True)
@@ -77,7 +78,7 @@ class _ExecOwner:
         with self._scope, ErrorBoundary("an exec session", self._fail):
             with contextlib.suppress(Orchestr8Error):  # the container or the service is gone
                 await self._run_session()
-            await trio.to_thread.run_sync(end_exec_monitor, self._session_id)
+            await trio.to_thread.run_sync(end_exec_monitor, self._session_id, self._after_pid)
         self._started.set()
         self._finished.set()
 

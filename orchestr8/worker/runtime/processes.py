@@ -22,6 +22,7 @@ from pathlib import Path
 import trio
 
 from orchestr8.error_boundary import ErrorBoundary
+from orchestr8.worker.cgroups import kernel_text
 from orchestr8.worker.runtime.exit_command import cancel_cleanup, has_own_pid_namespace
 from orchestr8.worker.runtime.oom_group import V1_COUNTER, read_oom_kills, wait_for_oom_kill
 
@@ -201,15 +202,21 @@ def _oom_counter(pid: int) -> Path | None:
 # -- exec monitors; these functions read /proc, so call them in a thread ----------------------------------
 
 
-def end_exec_monitor(session_id: str) -> None:
+def read_last_pid() -> int:
+    """Return the PID that the kernel has assigned last. This does not block."""
+    return int(kernel_text("/proc/loadavg").split()[-1])
+
+
+def end_exec_monitor(session_id: str, after_pid: int) -> None:
     """Wake the sleeping child of a finished session's monitor, so that it cleans up.
 
     On a busy host the child may not exist yet, or may get the signal before it sleeps. The signal is therefore repeated
-    until the child has executed the cleanup program.
+    until the child has executed the cleanup program. ``after_pid`` is the last PID from before the session started.
     """
     deadline = time.monotonic() + _MONITOR_SECONDS
     sleepers: list[int] = []
-    while time.monotonic() < deadline and (monitors := list(_exec_monitors(session_id))):
+    after_pid = after_pid if _find_monitors(session_id, after_pid) else 0  # a long session outlasts all PIDs
+    while time.monotonic() < deadline and (monitors := _find_monitors(session_id, after_pid)):
         signalled, sleepers = sleepers, [pid for pid in monitors if _parent(pid) in monitors]
         if signalled and not sleepers:
             return
@@ -220,7 +227,7 @@ def end_exec_monitor(session_id: str) -> None:
 
 def kill_exec_monitors(container_id: str) -> None:
     """Kill the monitors of all sessions in a container that is about to be removed."""
-    for pid in list(_exec_monitors(container_id)):
+    for pid in _find_monitors(container_id):
         _signal(pid, signal.SIGKILL)
 
 
@@ -231,13 +238,16 @@ def is_conmon(pid: int) -> bool:
         return False
 
 
-def _exec_monitors(identifier: str) -> Iterator[int]:
-    for entry in Path("/proc").iterdir():
-        if entry.name.isdigit():
+def _find_monitors(identifier: str, after_pid: int = 0) -> list[int]:
+    """Skip the older processes, of which each mounted volume adds a dozen, unless PIDs have wrapped around."""
+    found, after_pid = [], after_pid if after_pid <= read_last_pid() else 0
+    for name in os.listdir("/proc"):  # noqa: PTH208 - a Path for each process would cost more than the search
+        if name.isdecimal() and int(name) > after_pid:
             with contextlib.suppress(OSError):
-                arguments = (entry / "cmdline").read_bytes().decode(errors="replace").split("\0")
+                arguments = kernel_text(f"/proc/{name}/cmdline").split("\0")
                 if arguments[0].endswith("conmon") and "--exec-attach" in arguments and identifier in arguments:
-                    yield int(entry.name)
+                    found.append(int(name))
+    return found
 
 
 def _parent(pid: int) -> int:

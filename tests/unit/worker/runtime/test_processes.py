@@ -44,7 +44,8 @@ async def test_container_can_be_forgotten_before_its_watch_starts(process: subpr
     assert not ends
 
 
-def test_monitor_that_misses_the_first_signal_is_still_terminated(monkeypatch) -> None:
+@pytest.mark.parametrize("wrapped", ["no", "once", "past the start"])
+def test_monitor_that_misses_the_first_signal_is_still_terminated(monkeypatch, wrapped) -> None:
     monkeypatch.setattr(processes, "_MONITOR_SECONDS", 60)
     script = """
 import os, signal
@@ -57,7 +58,11 @@ else:
 """
     session = f"session-of-{os.getpid()}"
     command = ["conmon", "-c", script, "--exec-attach", session]
+    after_pid = 1 << 22 if wrapped == "once" else processes.read_last_pid()
     with subprocess.Popen(command, executable=sys.executable, stdout=subprocess.PIPE) as monitor:
         monitor.stdout.readline()
-        processes.end_exec_monitor(session)
+        if wrapped == "past the start":
+            monkeypatch.setattr(processes, "read_last_pid", lambda: after_pid + 1)
+            after_pid = 1 << 22
+        processes.end_exec_monitor(session, after_pid)
         assert monitor.stdout.read() == b"2\n"
