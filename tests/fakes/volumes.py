@@ -43,6 +43,12 @@ class NoDisks:
     def review_space(self) -> None:
         pass
 
+    def is_resting(self, volume: str) -> bool:
+        return False
+
+    async def wait_until_woken(self) -> None:
+        await trio.sleep_forever()
+
     async def list_snapshots(self, volume: str) -> list[SnapshotInfo]:
         await trio.lowlevel.checkpoint()
         return []

@@ -53,9 +53,10 @@ async def keeping(volumes: LinuxVolumes, layout: VolumeLayout) -> AsyncIterator[
     has_begun = trio.Event()
 
     class Keeper(DiskKeeper):
-        async def _snapshot_if_due(self, volume: storage.PersistentVolume) -> None:
-            await super()._snapshot_if_due(volume)
+        async def _snapshot_if_due(self, volume: storage.PersistentVolume) -> bool:
+            is_covered = await super()._snapshot_if_due(volume)
             has_begun.set()
+            return is_covered
 
     bounds = {"pv": VolumeBounds(layout.reserved_bytes, layout.reserved_bytes)}
     async with guarding(volumes, bounds), trio.open_nursery() as nursery:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import Mapping
 
 from orchestr8.api.cluster.node_settings import NodeSettings
 from orchestr8.api.storage import growth
@@ -39,12 +38,13 @@ def space_policy(assignments: Assignments) -> SpacePolicy:
 class SpaceLimiter:
     def __init__(self, context: AgentContext) -> None:
         self._assignments, self._disks = context.assignments, context.host.volumes.disks
-        self._bounds: Mapping[str, VolumeBounds] = {}
+        self._policy = space_policy(self._assignments())
 
     async def run(self) -> None:
-        await self._disks.guard_space(lambda: space_policy(self._assignments()))
+        self.changed()
+        await self._disks.guard_space(lambda: self._policy)
 
     def changed(self) -> None:
-        if (bounds := space_policy(self._assignments()).bounds) != self._bounds:
-            self._bounds = bounds
+        before, self._policy = self._policy, space_policy(self._assignments())
+        if self._policy.bounds != before.bounds:
             self._disks.review_space()

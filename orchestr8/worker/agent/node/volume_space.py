@@ -16,6 +16,7 @@ from orchestr8.api.cluster.node import Node
 from orchestr8.api.cluster.node_settings import NodeSettings
 from orchestr8.api.storage import growth
 from orchestr8.api.storage import volume as storage
+from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.growth import SpaceReportParams, SpaceRequest, VolumeSpaceReport
 from orchestr8.api.storage.layout import BTRFS, DISK_FEATURE, VolumeLayout, layout_of
 from orchestr8.api.storage.volume import PersistentVolume
@@ -24,6 +25,7 @@ from orchestr8.errors import Orchestr8Error
 from orchestr8.logs import get_logger
 from orchestr8.rpc.connection import RpcConnection
 from orchestr8.rpc.methods.nodes import NODE_SPACE
+from orchestr8.util.async_programs import in_background
 from orchestr8.util.wakeup import Wakeup, next_tick
 from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.host.base import FileSystem
@@ -37,6 +39,8 @@ _UNRECORDED_BYTES = 128 * _MIB  # even the smallest file system holds this much
 _SAMPLE_SECONDS, _REVIEW_SECONDS, _CALL_SECONDS = 0.25, 5.0, 5.0
 _SAMPLES = 12  # the last three seconds
 _LOOKAHEAD = 2  # the headroom lasts this many times as long as the samples
+
+_Objects = tuple[PersistentVolume, PersistentVolumeClaim | None]
 
 
 def space_request(size_bytes: int, space: FreeSpace, written_bytes: int) -> SpaceRequest | None:
@@ -127,6 +131,8 @@ class SpaceReporter:
         self._used: dict[str, deque[int]] = {}  # the recent samples of each volume that only the masters can grow
         self._reviewed_at = float("-inf")
         self._is_urgent = False
+        # The resting volumes that have nothing to report, each with the objects that this was decided for.
+        self._settled: dict[str, _Objects] = {}
 
     def changed(self) -> None:
         self._changed.set()
@@ -160,6 +166,15 @@ class SpaceReporter:
         while DISK_FEATURE not in await self._context.host.volumes.features():
             await trio.sleep(_REVIEW_SECONDS)
             await self._changed.wait()
+        async with in_background(self._follow_writes):
+            await self._check_periodically()
+
+    async def _follow_writes(self) -> None:
+        while True:
+            await self._context.host.volumes.disks.wait_until_woken()
+            self._changed.set()
+
+    async def _check_periodically(self) -> None:
         while True:
             try:
                 await self._check()
@@ -177,7 +192,15 @@ class SpaceReporter:
         node = assignments.node(self._context.settings.node_name)
         if node is None:
             return
-        volumes = {each.metadata.name: each for each in assignments.volumes() if _is_in_place(each)}
+        settled, self._settled, volumes, resting = self._settled, {}, {}, dict[str, _Objects]()
+        for each in assignments.volumes():
+            name, objects = each.metadata.name, (each, assignments.claim_of(each))
+            is_resting = host.disks.is_resting(name)
+            if is_resting and settled.get(name) == objects:
+                self._settled[name] = objects
+            elif _is_in_place(each):
+                volumes[name] = each
+                resting |= {name: objects} if is_resting else {}
         self._used = {name: used for name, used in self._used.items() if name in volumes}
         is_review = trio.current_time() - self._reviewed_at >= _REVIEW_SECONDS
         if is_review:
@@ -186,6 +209,9 @@ class SpaceReporter:
         self._is_urgent = bool(urgent)
         disk, spaces = await host.free_space(volumes if is_review else urgent)
         reports = list(filter(None, (self._report_on(volumes[name], each, is_review) for name, each in spaces.items())))
+        if is_review:
+            reported = {each.name for each in reports}
+            self._settled |= {name: objects for name, objects in resting.items() if name not in reported}
         reported_bytes = growth.spare_disk_bytes(node)
         spare_bytes = spare_to_report(disk, assignments.settings().spec.nodes, reported_bytes)
         if reports or spare_bytes != reported_bytes:

@@ -3,6 +3,7 @@
 A volume that runs low on space first loses its oldest automatic snapshots, and is then compacted. The other order would
 free nothing, because a snapshot holds the overwritten data too. A volume that is about to grow keeps its snapshots.
 All volumes get their periodic snapshots at the same tick, so that an application's files and database agree closely.
+A resting volume needs one more periodic snapshot, and then only the hourly expiry of old data.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.host.volumes.disks.uploaded_wal import find_snapshots_of_backlog
 
-_RESYNC_SECONDS = 5.0
+_RESYNC_SECONDS, _REST_SECONDS = 5.0, 3_600.0
 _GROWTH_SECONDS = 15.0  # a volume that has not grown by then probably cannot
 _RECENT = dt.timedelta(days=1)  # a release of this age may still need to be undone
 
@@ -45,23 +46,33 @@ class DiskKeeper:
         self._kept: set[str] = set()
         self._growth_deadlines: dict[str, tuple[int, float]] = {}  # by volume, with the size that it wants to exceed
         self._next_snapshots: dict[str, tuple[PersistentVolume, float]] = {}  # by volume, as it was last seen
+        self._rests: dict[str, tuple[PersistentVolume, float]] = {}  # the same, with the end of its rest
 
     async def run(self) -> None:
         """Run until cancelled. Each volume has its own task, because a compaction is long and a copy can freeze."""
         async with trio.open_nursery() as nursery:
             while True:
+                rests, self._rests, now = self._rests, {}, trio.current_time()
                 for volume in self._context.assignments().volumes():
-                    if volume.metadata.name not in self._kept and layout_of(volume).fs_type:
-                        self._kept.add(volume.metadata.name)
-                        nursery.start_soon(self._keep, volume.metadata.name)
-                await trio.sleep_until(next_tick(_RESYNC_SECONDS))
+                    name = volume.metadata.name
+                    last, ends_at = rests.get(name, (None, 0.0))
+                    if last is volume and now < ends_at and self._disks.is_resting(name):
+                        self._rests[name] = volume, ends_at
+                    elif name not in self._kept and layout_of(volume).fs_type:
+                        if last is not None:
+                            self._next_snapshots[name] = last, min(ends_at, next_tick(PERIODIC_SNAPSHOT_SECONDS))
+                        self._kept.add(name)
+                        nursery.start_soon(self._keep, name)
+                with trio.move_on_at(next_tick(_RESYNC_SECONDS)):
+                    await self._disks.wait_until_woken()
 
     async def _keep(self, name: str) -> None:
-        """Return after a failure too, so that the next resync starts again."""
-        is_reported = False
+        """Return when the volume rests, and after a failure, so that the next resync starts again."""
+        is_reported, with_known_layout = False, None
         try:
             with raising(VolumeFailed, "the upkeep of a volume", VolumeFailed, volume=name):
                 while (volume := self._context.assignments().volume(name)) is not None and layout_of(volume).fs_type:
+                    may_rest, is_covered = self._disks.is_resting(name), False
                     # A locked volume may be about to roll back to its oldest snapshot, or to get new data.
                     if BUSY not in volume.metadata.annotations:
                         for trimmed in () if self._awaits_growth(volume) else await self._disks.trim_automatic(name):
@@ -69,11 +80,19 @@ class DiskKeeper:
                         if self._disks.holds_snapshots(name) and not is_reported:
                             self._report_hold(volume)
                         is_reported = self._disks.holds_snapshots(name)
-                        await self._report_layout(volume)
-                        await self._snapshot_if_due(volume)
+                        if volume is not with_known_layout:  # only new data has another layout
+                            is_recorded = await self._report_layout(volume)
+                            with_known_layout = volume if is_recorded else None
+                            may_rest = may_rest and is_recorded is not False
+                        is_covered = await self._snapshot_if_due(volume)
                     else:
+                        may_rest = False
                         self._next_snapshots.pop(name, None)
                     await self._disks.compact(name)
+                    if may_rest and self._disks.is_resting(name):
+                        ends_at = next_tick(_REST_SECONDS) if is_covered else self._next_snapshots[name][1]
+                        self._rests[name] = volume, ends_at
+                        return
                     await self._disks.wait_until_low_on_space(name, next_tick(_RESYNC_SECONDS) - trio.current_time())
         except VolumeFailed as error:
             get_logger().warning("failed to free space in a volume", volume=name, why=error.message)
@@ -82,10 +101,11 @@ class DiskKeeper:
             self._growth_deadlines.pop(name, None)
             self._next_snapshots.pop(name, None)
 
-    async def _snapshot_if_due(self, volume: PersistentVolume) -> None:
-        """A change of the object makes a snapshot due at once, because a restore may have replaced the data.
+    async def _snapshot_if_due(self, volume: PersistentVolume) -> bool:
+        """Return whether a snapshot was due and has not failed.
 
-        A change of its size does not, or the snapshots would keep every stage of a bulk load. Nor does a backup.
+        A change of the object makes one due at once, because a restore may have replaced the data. A change of its size
+        does not, or the snapshots would keep every stage of a bulk load. Nor does a backup.
         """
         name = volume.metadata.name
         last, due = self._next_snapshots.get(name, (volume, 0.0))
@@ -93,14 +113,17 @@ class DiskKeeper:
         is_changed = is_changed and read_backup_status(last).watch == read_backup_status(volume).watch
         if trio.current_time() < due and not (is_changed and _sizes_of(last) == _sizes_of(volume)):
             self._next_snapshots[name] = volume, due
-            return
+            return False
         self._next_snapshots[name] = volume, next_tick(PERIODIC_SNAPSHOT_SECONDS)
+        has_failed = False
         try:
             await self._disks.take_periodic(name)
         except VolumeFailed as error:
+            has_failed = True
             regarding = EventSubject("PersistentVolume", name, uid=volume.metadata.uid)
             self._context.outbox.event(regarding, "Warning", "SnapshotFailed", f"No periodic snapshot: {error.message}")
         await self._release_uploaded_wal(volume)
+        return not has_failed
 
     async def _release_uploaded_wal(self, volume: PersistentVolume) -> None:
         """Only the masters' record shows that a volume has an archive, because any pod can create its files."""
@@ -122,13 +145,17 @@ class DiskKeeper:
             self._growth_deadlines[name] = size_bytes, trio.current_time() + _GROWTH_SECONDS
         return trio.current_time() < self._growth_deadlines[name][1]
 
-    async def _report_layout(self, volume: PersistentVolume) -> None:
+    async def _report_layout(self, volume: PersistentVolume) -> bool | None:
+        """Return whether the masters have recorded the layout, or None if it is unknown until the volume is mounted."""
         meta = volume.metadata
         is_outdated = await self._disks.has_outdated_layout(meta.name)
         is_recorded = self._context.settings.node_name in outdated_layout_nodes(volume)
-        if is_outdated is not None and is_outdated != is_recorded:
+        if is_outdated is None:
+            return None
+        if is_outdated != is_recorded:
             what = OUTDATED_LAYOUT if is_outdated else CURRENT_LAYOUT
             self._context.outbox.volume(VolumeDirectoryReport(meta.name, meta.uid, what))
+        return is_outdated == is_recorded
 
     def _report_hold(self, volume: PersistentVolume) -> None:
         regarding = EventSubject("PersistentVolume", volume.metadata.name, uid=volume.metadata.uid)

@@ -177,6 +177,14 @@ class DiskHost(Protocol):
         """Make ``guard_space`` act at once, because its policy or the volumes have changed."""
         ...
 
+    def is_resting(self, volume: str) -> bool:
+        """Return whether ``guard_space`` last found the volume unmounted, or unchanged for a minute."""
+        ...
+
+    async def wait_until_woken(self) -> None:
+        """Return when a volume stops resting. That takes five seconds at most, and far less for a fast writer."""
+        ...
+
     async def grow(self, request: volume_rpc.GrowRequest) -> None: ...
 
     async def clone(self, request: volume_rpc.CloneRequest) -> FileNotes:

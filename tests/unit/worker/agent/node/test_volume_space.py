@@ -2,13 +2,24 @@
 
 from __future__ import annotations
 
-import pytest
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
+import pytest
+import trio
+
+from orchestr8.api.cluster.node import Node
 from orchestr8.api.cluster.node_settings import NodeSettings
+from orchestr8.api.meta import ObjectMeta
+from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.growth import SpaceRequest
+from orchestr8.api.storage.layout import DISK_FEATURE
+from orchestr8.util.wakeup import Wakeup
+from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.host.base import FileSystem
 from orchestr8.worker.agent.host.volumes.base import FreeSpace
 from orchestr8.worker.agent.node.volume_space import (
+    SpaceReporter,
     directory_request,
     fixed_request,
     space_request,
@@ -87,3 +98,29 @@ def test_a_directory_is_full_with_its_disk(free_mib, inodes_free, was_full, is_f
     full = SpaceRequest(0, is_nearly_full=True, is_full=True, is_disk_short=True)
     disk = FileSystem(total_bytes=10 << 30, available_bytes=free_mib << 20, inodes=100, inodes_free=inodes_free)
     assert directory_request(disk, full if was_full else None) == (full if is_full else None)
+
+
+@pytest.mark.parametrize("is_full", [False, True])
+async def test_resting_volume_is_measured_only_while_it_has_something_to_report(nursery, autojump_clock, is_full):
+    async def free_space(names):
+        measured.extend(trio.current_time() for _ in names)
+        return FreeSpace(GIB, GIB), dict.fromkeys(names, FreeSpace(GIB, 0 if is_full else GIB))
+
+    volume = storage.PersistentVolume(
+        metadata=ObjectMeta(name="pv", annotations={storage.PROVISIONED_BY: storage.DISK_PROVISIONER}),
+        spec=storage.PersistentVolumeSpec(capacity={"storage": "1Gi"}, local=storage.LocalVolumeSource()),
+    )
+    objects = {("PersistentVolume", "", "pv"): volume, ("Node", "", "w1"): Node(metadata=ObjectMeta(name="w1"))}
+    measured, resting, woken = [], {"pv"}, Wakeup()
+    disks = SimpleNamespace(is_resting=resting.__contains__, wait_until_woken=woken.wait)
+    volumes = SimpleNamespace(disks=disks, free_space=free_space, features=AsyncMock(return_value=[DISK_FEATURE]))
+    context = SimpleNamespace(
+        host=SimpleNamespace(volumes=volumes),
+        settings=SimpleNamespace(node_name="w1"),
+        assignments=lambda: Assignments(objects=objects),
+    )
+    nursery.start_soon(SpaceReporter(context, lambda: None).run)
+    await trio.sleep(17)
+    resting.clear()
+    await trio.sleep(5)
+    assert measured == ([0, 5, 10, 15, 20] if is_full else [0, 20])

@@ -13,6 +13,8 @@ from orchestr8.api.meta import ObjectMeta, with_metadata
 from orchestr8.api.storage import growth
 from orchestr8.api.storage import volume as storage
 from orchestr8.rpc.methods.volumes import SnapshotInfo, TrimmedSnapshot
+from orchestr8.util.wakeup import Wakeup
+from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.storage.disk_keeper import DiskKeeper
 
 VOLUME = storage.PersistentVolume(
@@ -32,6 +34,12 @@ class FullDisk:
 
     def holds_snapshots(self, volume):
         return False
+
+    def is_resting(self, volume):
+        return False
+
+    async def wait_until_woken(self):
+        await trio.sleep_forever()
 
     async def wait_until_low_on_space(self, volume, seconds):
         await trio.sleep(seconds)
@@ -104,3 +112,62 @@ async def test_a_new_size_causes_no_snapshot_but_another_change_does(nursery, au
         volume = with_metadata(growth.with_request(volume, request), resource_version=version)
     await trio.sleep(20)
     assert versions == ["1", "4"]
+
+
+class RestingDisk(FullDisk):
+    """Records when the volume is trimmed, which every round of upkeep does, and when it is snapshotted."""
+
+    def __init__(self):
+        self.rests, self.failure, self.woken, self.rounds, self.snapshotted = True, None, Wakeup(), [], []
+        self.volume = with_metadata(VOLUME, resource_version="1")
+
+    def start(self, nursery):
+        context = SimpleNamespace(
+            host=SimpleNamespace(volumes=SimpleNamespace(disks=self)),
+            assignments=lambda: SimpleNamespace(volumes=lambda: [self.volume], volume=lambda name: self.volume),
+            outbox=SimpleNamespace(event=lambda *arguments: None),
+            settings=SimpleNamespace(node_name="w1"),
+        )
+        nursery.start_soon(DiskKeeper(context).run)
+        return self
+
+    def is_resting(self, volume):
+        return self.rests
+
+    async def wait_until_woken(self):
+        await self.woken.wait()
+
+    async def trim_automatic(self, volume):
+        self.rounds.append(trio.current_time())
+        return []
+
+    async def take_periodic(self, volume):
+        self.snapshotted.append(trio.current_time())
+        if self.failure:
+            raise self.failure
+
+
+async def test_resting_volume_is_visited_hourly_and_when_its_object_changes(nursery, autojump_clock):
+    disk = RestingDisk().start(nursery)
+    await trio.sleep(3_702)
+    disk.volume = with_metadata(VOLUME, resource_version="2")
+    await trio.sleep(1_000)
+    assert disk.rounds == disk.snapshotted == [0, 3_600, 3_705]
+
+
+async def test_write_ends_a_rest_at_once_and_gets_its_snapshot_at_the_common_tick(nursery, autojump_clock):
+    disk = RestingDisk().start(nursery)
+    await trio.sleep(1_001)
+    disk.rests = False
+    disk.woken.set()
+    await trio.sleep(8)
+    disk.rests = True
+    await trio.sleep(2_000)
+    assert (disk.rounds, disk.snapshotted) == ([0, 1_001, 1_005, 1_010, 1_200], [0, 1_200])
+
+
+async def test_resting_volume_repeats_a_failed_snapshot(nursery, autojump_clock):
+    disk = RestingDisk().start(nursery)
+    disk.failure = VolumeFailed("no")
+    await trio.sleep(700)
+    assert disk.snapshotted == [0, 300, 600]

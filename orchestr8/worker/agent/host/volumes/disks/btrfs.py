@@ -171,16 +171,26 @@ def is_deleting_subvolumes(mount_point: Path) -> bool:
         return any(_search(descriptor, _ROOT_TREE, _ORPHANS, _ORPHAN_ITEM))
 
 
-def pending_bytes(mount_point: Path) -> int:
-    """Return the space that recent writes may need. statvfs(3) counts it as free until the next commit."""
+def find_change_counters(mount_point: Path) -> tuple[str, ...]:
+    """Return the files with the newest transaction's number, and with the space of writes that are in none yet."""
+    counters = _allocation_counters(mount_point)
+    return str(counters.parents[1] / "generation"), str(counters / "bytes_may_use")
+
+
+def _allocation_counters(mount_point: Path) -> Path:
     with opened(mount_point) as descriptor:
         _, file_system = _read_info(descriptor)
     allocation = Path("/sys/fs/btrfs", str(uuid.UUID(bytes=file_system)), "allocation")
-    counters = allocation / "mixed" if (allocation / "mixed").exists() else allocation / "data"
+    return allocation / "mixed" if (allocation / "mixed").exists() else allocation / "data"
+
+
+def pending_bytes(mount_point: Path) -> int:
+    """Return the space that recent writes may need. statvfs(3) counts it as free until the next commit."""
+    counters = _allocation_counters(mount_point)
     dirty_bytes = 1024 * int(Path("/proc/meminfo").read_bytes().partition(b"\nDirty:")[2].split()[0])
     unwritten_bytes = int((counters / "bytes_may_use").read_bytes())
     if counters.name == "mixed":
-        unwritten_bytes -= int((allocation / "global_rsv_reserved").read_bytes())
+        unwritten_bytes -= int((counters.parent / "global_rsv_reserved").read_bytes())
     # In mixed block groups, the counter includes a worst-case estimate for metadata, many times the data's size.
     return max(min(unwritten_bytes, dirty_bytes), 0) + int((counters / "bytes_reserved").read_bytes())
 

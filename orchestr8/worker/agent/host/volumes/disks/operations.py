@@ -53,6 +53,12 @@ class LinuxDisks:
     def review_space(self) -> None:
         self._guard.woken.set()
 
+    def is_resting(self, volume: str) -> bool:
+        return self._guard.is_resting(volume) and not self.holds_snapshots(volume)  # a hold ends with time
+
+    async def wait_until_woken(self) -> None:
+        await self._guard.wait_until_woken()
+
     async def grow(self, request: volume_rpc.GrowRequest) -> None:
         await self._in_thread(self._grow, request)
 

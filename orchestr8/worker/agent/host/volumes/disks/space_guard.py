@@ -3,6 +3,10 @@
     VOLUMES/.reserve   allocated while the node has a thin volume, and shared among them when the disk is critical
 
 A capacity limits a writer without the worker's help, so the guard has to be quick only to raise one.
+
+The guard also knows which volumes *rest*: those that are not mounted, and the thin ones that nothing has changed for a
+minute. btrfs commits a transaction after 30 s, so the next change of such a volume must either begin a new one, or
+reserve space for a buffered write. Two counters in /sys show both.
 """
 
 from __future__ import annotations
@@ -27,14 +31,16 @@ from orchestr8.util.wakeup import Wakeup, next_tick
 from orchestr8.worker.agent.host.volumes import kernel
 from orchestr8.worker.agent.host.volumes.base import SpacePolicy, VolumeBounds, VolumeFailed, volume_failures
 from orchestr8.worker.agent.host.volumes.directories import VolumeDirectories
-from orchestr8.worker.agent.host.volumes.disks import allowance, space, thin
+from orchestr8.worker.agent.host.volumes.disks import allowance, btrfs, space, thin
 from orchestr8.worker.agent.host.volumes.disks.allowance import HostSpace, ThinUsage
 from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk, is_disk
+from orchestr8.worker.cgroups import kernel_text
 
 RESERVE = ".reserve"
 _BUSY_SECONDS, _IDLE_SECONDS, _REVIEW_SECONDS = 0.05, 0.25, 5.0
 _TRIM_SECONDS, _RETRY_SECONDS = 30.0, 1.0
 _ACTIVE_SECONDS, _GROWTH_HALF_LIFE_SECONDS = 600.0, 3600.0
+_QUIET_SECONDS = 60.0
 _BUSY_BYTES = 16 * MIB
 _WORK_SHARE = 10  # measuring takes at most this fraction of the time
 _WRITTEN = re.compile(rb"^nr_dirtied (\d+).*^pgpgout (\d+)", re.MULTILINE | re.DOTALL)
@@ -50,11 +56,19 @@ class _Volume:
     ``growth_bytes`` is what it has taken recently. ``loan_bytes`` is the space of its snapshots, which does not count
     against its limit, as of ``loan_usage_bytes``. ``runway_bytes`` is its share of the reserve on a critical disk.
     ``untrimmed_bytes`` is the unused space that the last trim has left, and ``untrimmable_bytes`` what two have left.
+    ``version`` is the content of the files ``counters``. ``is_current`` is false for staged and trashed data.
     """
 
     disk: VolumeDisk
     usage: ThinUsage
     first_capacity_bytes: int
+    name: str = ""
+    is_current: bool = False
+    target: str = ""
+    counters: tuple[str, ...] = ()
+    version: str = ""
+    changed_at: float = math.inf
+    measured_at: float = 0
     growth_bytes: float = 0
     growth_in_shortage_bytes: int = 0
     active_at: float = -math.inf
@@ -73,6 +87,11 @@ class _Volume:
         if abs(added_bytes) >= MIB // 4:
             self.active_at = now
 
+    def is_resting(self) -> bool:
+        """Return whether ``usage`` is still exact, without entering the file system."""
+        is_quiet = self.measured_at - self.changed_at >= _QUIET_SECONDS
+        return is_quiet and bool(self.version) and _read_version(self.counters) == self.version
+
 
 class SpaceGuard:
     def __init__(self, directories: VolumeDirectories) -> None:
@@ -83,6 +102,8 @@ class SpaceGuard:
         self._limiter = trio.CapacityLimiter(math.inf)  # a volume has at most one job of each kind
         self._activity = (0, 0)
         self._reviewed_at = time.monotonic()
+        self._awake: frozenset[str] | None = None  # by volume, as of the last review
+        self._has_woken = trio.Event()
 
     async def run(self, policy: Callable[[], SpacePolicy]) -> None:
         """Run until cancelled. A slow volume delays no other, because each change has its own thread."""
@@ -90,16 +111,26 @@ class SpaceGuard:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._in_thread, self._trim_unmounted)
             while True:
-                started = trio.current_time()
+                started, in_force, was_awake = trio.current_time(), policy(), self._awake
                 with volume_failures():
-                    jobs = await self._in_thread(functools.partial(self._review, policy()))
+                    jobs = await self._in_thread(functools.partial(self._review, in_force))
+                if (self._awake or frozenset()) - (was_awake or frozenset()):
+                    self._has_woken.set()
+                    self._has_woken = trio.Event()
                 for job in jobs:
                     nursery.start_soon(self._in_thread, job)
                 await trio.sleep(max(_BUSY_SECONDS, min(_WORK_SHARE * (trio.current_time() - started), _IDLE_SECONDS)))
-                with trio.move_on_at(next_tick(_REVIEW_SECONDS) if self._volumes else math.inf) as waiting:
+                has_volumes = self._volumes or in_force.bounds
+                with trio.move_on_at(next_tick(_REVIEW_SECONDS) if has_volumes else math.inf) as waiting:
                     nursery.start_soon(self._cancel_when_busy, waiting)
                     await self.woken.wait()
                 waiting.cancel()
+
+    def is_resting(self, volume: str) -> bool:
+        return self._awake is not None and volume not in self._awake
+
+    async def wait_until_woken(self) -> None:
+        await self._has_woken.wait()
 
     def is_about_to_review(self, disk: VolumeDisk) -> bool:
         """Until then its limit is unknown, and a volume that may still grow can look full."""
@@ -137,7 +168,7 @@ class SpaceGuard:
         responsible = max(self._volumes.values(), key=lambda each: each.growth_bytes, default=None)
         for name in sorted(measured, key=lambda name: not active[name]):
             volume = self._volumes[name]
-            bounds = self._bounds_of(volume, policy.bounds)
+            bounds = _bounds_of(volume, policy.bounds)
             growth_bytes = int(volume.growth_bytes if volume is responsible else volume.growth_in_shortage_bytes)
             room_bytes = host.room_for_copies if bounds.is_expendable else host.room_for(growth_bytes)
             wanted = _plan_critical(volume, runways[name]) if runways else _plan(volume, bounds, room_bytes)
@@ -149,32 +180,53 @@ class SpaceGuard:
         return jobs
 
     def _measure_volumes(self, now: float) -> list[str]:
-        """Return the volumes that could be measured. One whose capacity is changing keeps its last measurement."""
-        known = {volume.disk.generation: volume.disk for volume in self._volumes.values()}
-        found, measured = {}, []
+        """Return the volumes whose usage is known. One whose capacity is changing keeps its last measurement."""
+        known = {volume.target: (name, volume) for name, volume in self._volumes.items()}
+        found, measured, awake = {}, [], set()
         real_root = self._directories.root.resolve()
         for target in kernel.mounted_below(real_root):  # includes the directory itself if it has a disk of its own
+            name, volume = known.get(target, ("", None))
+            if volume is not None and volume.is_resting():
+                found[name] = volume
+                measured.append(name)
+                continue
             mount_point = self._directories.root / Path(target).relative_to(real_root)
             generation = mount_point.parent
             with contextlib.suppress(OSError, VolumeFailed), contextlib.ExitStack() as stack:
                 if mount_point.name != "mnt" or not is_disk(generation):
                     continue
-                disk = known.get(generation)
-                disk = disk if disk is not None and disk.backing.path.exists() else VolumeDisk(generation)
+                awake.add(generation.parent.name)
+                disk = volume.disk if volume and volume.disk.backing.path.exists() else VolumeDisk(generation)
                 if not disk.is_thin or not disk.is_writable:
                     continue
                 name = disk.backing.path.name
                 if name in self._volumes:
                     found[name] = self._volumes[name]
-                    found[name].disk = disk
+                    self._locate(found[name], disk, target)
                 if (lock := thin.capacity_lock(generation)).acquire(blocking=False):
                     stack.callback(lock.release)
-                    usage = thin.measure(disk)
-                    found.setdefault(name, _first_seen(disk, usage)).record(usage, now)
+                    counters = btrfs.find_change_counters(mount_point)
+                    version, usage = _read_version(counters), thin.measure(disk)  # in this order
+                    if name not in found:
+                        found[name] = _first_seen(disk, usage)
+                        self._locate(found[name], disk, target)
+                    volume = found[name]
+                    volume.record(usage, now)
+                    if (counters, version) != (volume.counters, volume.version):
+                        volume.counters, volume.version, volume.changed_at = counters, version, now
+                    volume.measured_at = now
                     measured.append(name)
-        self._volumes = found
+        self._volumes, self._awake = found, frozenset(awake)
         space.forget_terms(except_of=[each.disk for each in found.values()])
         return measured
+
+    def _locate(self, volume: _Volume, disk: VolumeDisk, target: str) -> None:
+        """A generation is renamed while it is mounted, and only then becomes the current one."""
+        if target != volume.target:
+            volume.target, volume.version = target, ""
+        volume.disk, volume.name, volume.is_current = disk, disk.generation.parent.name, False
+        with contextlib.suppress(VolumeFailed):
+            volume.is_current = self._directories.generation(volume.name) == disk.generation
 
     def _measure_host(self, policy: SpacePolicy) -> HostSpace:
         status, reserve = os.statvfs(self._directories.root), self._directories.root / RESERVE
@@ -192,14 +244,6 @@ class SpaceGuard:
             with contextlib.suppress(OSError), reserve.open("ab") as file:
                 os.posix_fallocate(file.fileno(), 0, host.affordable_reserve_bytes)
 
-    def _bounds_of(self, volume: _Volume, bounds: Mapping[str, VolumeBounds]) -> VolumeBounds:
-        """Data that is being staged, or read from the trash, keeps the size that it was created with."""
-        name = volume.disk.generation.parent.name
-        with contextlib.suppress(VolumeFailed):
-            if name in bounds and self._directories.generation(name) == volume.disk.generation:
-                return bounds[name]
-        return VolumeBounds(volume.first_capacity_bytes, volume.first_capacity_bytes)
-
     def _trim_unmounted(self) -> None:
         """Free the unused space of the images that an earlier release has allocated, and that no pod has mounted."""
         for generation in filter(is_disk, self._directories.generations()):
@@ -216,6 +260,20 @@ def _first_seen(disk: VolumeDisk, usage: ThinUsage) -> _Volume:
     is_full = usage.free_bytes < allowance.RUNWAY_BYTES // 8
     size_bytes = disk.backing.path.stat().st_size + usage.shared_bytes
     return _Volume(disk, usage, size_bytes, growth_bytes=usage.used_bytes if is_full else 0)
+
+
+def _read_version(counters: tuple[str, ...]) -> str:
+    try:
+        return "".join(map(kernel_text, counters))
+    except OSError:  # it has been unmounted, or the kernel is older than Linux 5.11
+        return ""
+
+
+def _bounds_of(volume: _Volume, bounds: Mapping[str, VolumeBounds]) -> VolumeBounds:
+    """Data that is being staged, or read from the trash, keeps the size that it was created with."""
+    if volume.is_current and volume.name in bounds:
+        return bounds[volume.name]
+    return VolumeBounds(volume.first_capacity_bytes, volume.first_capacity_bytes)
 
 
 def _runway_of(bounds: VolumeBounds) -> int:
@@ -264,6 +322,7 @@ def _run_job(volume: _Volume, kind: str, work: Job) -> None:
     except VolumeFailed as error:
         get_logger().debug("failed to adjust a volume", job=kind, path=str(volume.disk.generation), why=error.message)
     finally:
+        volume.changed_at = time.monotonic()  # freeing the image's blocks needs no transaction
         volume.not_before[kind] = time.monotonic() + (_TRIM_SECONDS if kind == "trim" else pause_seconds)
 
 

@@ -7,9 +7,11 @@ import os
 import random
 from collections.abc import Iterator
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 import trio
+import trio.testing
 
 from orchestr8.api.storage.trash_entry import DELETED, TrashOrigin
 from orchestr8.rpc.methods.volumes import SnapshotRequest
@@ -95,6 +97,41 @@ async def test_space_returns_without_discards_and_no_data_goes_with_it(host: Pat
     assert allocated(files) < 200 * MIB and 1800 * MIB < free(files) < 1900 * MIB
     unmount_below(host / "state")
     assert [each.read_bytes() == BLOCK * 16 for each in (await create(start(host))).iterdir()] == [True] * 10
+
+
+@pytest.mark.parametrize("change", ["append", "overwrite", "preallocate", "delete"])
+async def test_unchanged_volume_is_not_measured_until_any_change(host: Path, monkeypatch, nursery, change: str) -> None:
+    volumes = start(host)
+    async with guarding(volumes, {"pv": FIXED}):
+        await write((files := await create(volumes)) / "file", 1)
+        await until(lambda: not volumes.disks.is_resting("pv"))
+        monkeypatch.setattr(space_guard, "_QUIET_SECONDS", 0.01)
+        monkeypatch.setattr(thin, "measure", measure := Mock(wraps=thin.measure))
+        monkeypatch.setattr(space_guard, "_plan", plan := Mock(wraps=space_guard._plan))
+        with trio.fail_after(60):
+            while measure.called or not plan.called:
+                measure.reset_mock()
+                plan.reset_mock()
+                sync_file_system(files)  # commits, as the kernel does well within the real quiet period
+                await until(lambda: plan.call_count > 1)
+        assert volumes.disks.is_resting("pv")
+        nursery.start_soon(_set_when_woken, volumes, woken := trio.Event())
+        await trio.testing.wait_all_tasks_blocked()
+        with (files / "file").open("r+b", buffering=0) as file:
+            if change == "preallocate":
+                os.posix_fallocate(file.fileno(), MIB, MIB)
+            elif change == "delete":
+                (files / "file").unlink()
+            else:
+                os.pwrite(file.fileno(), b"x", MIB if change == "append" else 0)
+        plan.reset_mock()
+        await until(lambda: plan.call_count > 2)  # too few reviews for the kernel to write the page back
+        assert measure.called and woken.is_set()
+
+
+async def _set_when_woken(volumes: LinuxVolumes, woken: trio.Event) -> None:
+    await volumes.disks.wait_until_woken()
+    woken.set()
 
 
 async def test_volumes_may_have_a_disk_of_their_own(host: Path, tmp_path: Path) -> None:
