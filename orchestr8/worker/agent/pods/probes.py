@@ -255,6 +255,7 @@ class _Prober:
             # An exec probe enforces its own timeout, which must exclude the runtime's delays.
             await (self.attempt(probe) if probe.exec is not None else _attempt_with_timeout(probe, self.attempt))
         except ProbeFailed as error:
+            self.schedule.is_starting &= not isinstance(error, ProbeErrored)  # haste does not help a broken probe
             if isinstance(error, _ProbeSkipped) or not is_counted:
                 return ""
             if isinstance(error, ProbeErrored):
