@@ -5,16 +5,18 @@ from __future__ import annotations
 import datetime as dt
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 import msgspec
 
 from orchestr8.config import BackupSection, MasterSettings, NetworkSection
 from orchestr8.errors import Unavailable
-from orchestr8.raft.health.stats import RaftStatus
 from orchestr8.store.command import Result, StageChunk, SwapState, Txn
 from orchestr8.store.snapshot import StateDump
 from orchestr8.store.view import View
+
+if TYPE_CHECKING:  # a worker needs this module, but not Raft
+    from orchestr8.raft.health.stats import RaftStatus
 
 
 class PausesWrites(Protocol):

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 
 import msgspec
@@ -90,6 +90,13 @@ async def open_podman(
         nursery.cancel_scope.cancel()
 
 
+async def _logging_failure(prepare: Callable[[], Awaitable[None]]) -> None:
+    try:
+        await prepare()
+    except (RuntimeUnavailable, RuntimeFailed) as error:
+        get_logger().error("podman is not ready for pods", why=error.message)
+
+
 class PodmanRuntime:
     """The implementation of ``Runtime`` for one Podman socket."""
 
@@ -136,20 +143,17 @@ class PodmanRuntime:
         return self._version
 
     async def prepare(self) -> None:
-        """Read the version and build the infra image from catatonit, once. No registry is contacted."""
+        """Read the version, and find out whether sandboxes can be pinned, once."""
         async with self._preparing:
             if not self._prepared:
                 await self.version()
-                await self.images.build_infra_image()
                 self._can_pin = await self._pinned.are_supported()
                 self._prepared = True
 
     async def try_to_prepare(self) -> None:
         """Prepare at startup. If that fails, each new sandbox retries it."""
-        try:
-            await self.prepare()
-        except (RuntimeUnavailable, RuntimeFailed) as error:
-            get_logger().error("podman is not ready for pods", why=error.message)
+        await _logging_failure(self.prepare)
+        self._nursery.start_soon(_logging_failure, self.images.build_infra_image)  # most pods do not need it
 
     # -- sandboxes ------------------------------------------------------------------------------------
 

@@ -30,7 +30,10 @@ NEVER_AT_STARTUP = {
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("role", "unneeded"),
-    [("master", {"dns", "minio", "pyrage", "requests", *optional_features.MODULES}), ("worker", {"jwt", "pysyncobj"})],
+    [
+        ("master", {"dns", "minio", "pyrage", "requests", *optional_features.MODULES}),
+        ("worker", {"jwt", "orchestr8.raft.driver", "pysyncobj"}),
+    ],
 )
 def test_daemon_starts_without_rarely_used_libraries(role: str, unneeded: set[str]) -> None:
     loaded = subprocess.check_output([sys.executable, "-c", LOAD_ROLE.format(role=role)], text=True).split()
