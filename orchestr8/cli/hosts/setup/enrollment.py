@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from orchestr8.cli.output.failures import UNREACHABLE, Failure
 from orchestr8.errors import Unavailable
 from orchestr8.util.names import host_port
+from orchestr8.util.retries import poll_pause
 
 if TYPE_CHECKING:
     from orchestr8.pki.join import JoinResult
@@ -35,7 +36,7 @@ def join_cluster(
 
     async def join_in_time() -> JoinResult:
         failure = Unavailable(f"no response from {where} within {_JOIN_SECONDS} s")
-        with trio.move_on_after(_JOIN_SECONDS):
+        with trio.move_on_at((started := trio.current_time()) + _JOIN_SECONDS):
             while True:
                 try:
                     return await request_join()
@@ -43,7 +44,7 @@ def join_cluster(
                     if not waits:
                         raise
                     failure = error
-                await trio.sleep(_RETRY_SECONDS)
+                await trio.sleep(poll_pause(trio.current_time() - started, _RETRY_SECONDS))
         raise failure
 
     try:
