@@ -107,6 +107,7 @@ async def test_namespaces_of_pods_that_others_removed_are_released() -> None:
 
 async def test_a_pruned_infra_image_is_built_again() -> None:
     async with open_podman(SOCKET) as runtime:
+        await runtime.images.build_infra_image()
         podman("rmi", INFRA_IMAGE)
         await runtime.remove_sandbox((await runtime.create_sandbox(replace(PINNED, may_pin=False))).id)
 
