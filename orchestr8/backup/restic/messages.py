@@ -236,10 +236,14 @@ class WalUpload(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class WalUploadRequest(msgspec.Struct, frozen=True):
-    """``repository`` is that of the volume's backups. Without one, the server stops keeping WAL for the archive."""
+    """``repository`` is that of the volume's backups. Without one, the server stops keeping WAL for the archive.
+
+    If the server ``is_stopping``, the node first waits briefly for that, so that one upload has the end of its WAL.
+    """
 
     volume: str
     repository: Repository | None
+    is_stopping: bool = False
 
 
 class WalState(msgspec.Struct, frozen=True, kw_only=True):

@@ -113,6 +113,10 @@ class WalFiles:
     def stop_archiving(self) -> None:
         self.remove("position", "flush", *self._names("wal"))
 
+    def has_open_run(self) -> bool:
+        """Return whether a server has started on this data, and nothing has recorded its end."""
+        return self._read("wal/runs").split()[-2:-1] == [b"started"]
+
     def awaits_flush(self) -> bool:
         with suppress(OSError), open_regular_file(self._root, "wal/flush"):
             return True
@@ -125,9 +129,8 @@ class WalFiles:
 
     def read_base(self) -> WalBase | None:
         """Describe a snapshot, unless the archive cannot continue it."""
-        events = self._read("wal/runs")
         is_running = self._read("postgres/global/pg_control")[16:20] == _IN_PRODUCTION
-        if not is_running or events.split()[-2:-1] != [b"started"] or not (runs := _parse_runs(events, 0)):
+        if not is_running or not self.has_open_run() or not (runs := _parse_runs(self._read("wal/runs"), 0)):
             return None
         for number, path in sorted(self._segments().items())[-1:]:
             return WalBase(runs[-1].start, number * SEGMENT_BYTES + len(self._read_segment(path)))

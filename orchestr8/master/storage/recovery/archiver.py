@@ -68,13 +68,13 @@ class _Archiver:
             pods, started = self._pods(), trio.current_time()
             is_ready = any(pod.is_ready and not pod.metadata.deletion_timestamp for pod in pods)
             has_begun = is_ready or self._status().archive is not None
-            state = await self._upload(is_ready) if has_begun else restic_rpc.WalState()
+            urgent = _STOPPING_UPLOADS if is_ready else urgent - 1
+            is_stopping = urgent > 0 and not is_ready and all(pod.metadata.deletion_timestamp for pod in pods)
+            state = await self._upload(is_ready, is_stopping and bool(pods)) if has_begun else restic_rpc.WalState()
             heads.add(state.head)
             if is_ready and state.head and (reviewed != self._status().last or len(heads) > _REVIEW_UPLOADS):
                 heads, reviewed = set(), self._status().last
                 await self._review(state.head)
-            urgent = _STOPPING_UPLOADS if is_ready else urgent - 1
-            is_stopping = urgent > 0 and not is_ready and all(pod.metadata.deletion_timestamp for pod in pods)
             with trio.move_on_at(
                 started + (_STOPPING_SECONDS if is_stopping or state.behind_since else _UPLOAD_SECONDS)
             ):
@@ -91,11 +91,11 @@ class _Archiver:
                 await self._call(None)
             await self._wait_for_change(pods)
 
-    async def _upload(self, is_ready: bool) -> restic_rpc.WalState:
+    async def _upload(self, is_ready: bool, is_stopping: bool = False) -> restic_rpc.WalState:
         started = self._deps.clock.now()
         old = self._status().archive or ArchiveStatus()
         try:
-            state = await self._call(self._repository())
+            state = await self._call(self._repository(), is_stopping)
         except Orchestr8Error as error:
             if is_ready and not old.error:
                 since = old.late_since or started - dt.timedelta(seconds=_UPLOAD_SECONDS)
@@ -139,8 +139,8 @@ class _Archiver:
                     await anext(aiter(changes))
         await trio.sleep(_STOPPING_SECONDS)
 
-    async def _call(self, repository: Repository | None) -> restic_rpc.WalState:
-        request = restic_rpc.WalUploadRequest(self._volume.metadata.name, repository)
+    async def _call(self, repository: Repository | None, is_stopping: bool = False) -> restic_rpc.WalState:
+        request = restic_rpc.WalUploadRequest(self._volume.metadata.name, repository, is_stopping)
         return await call_restic(self._deps.sessions, self._node, restic_rpc.WAL_UPLOAD, request)
 
     def _repository(self) -> Repository:

@@ -29,6 +29,7 @@ from orchestr8.backup.wal.files import REPLAY, WalBatch, WalFiles
 from orchestr8.worker.agent.host.volumes.base import VolumeHost, volume_failures
 
 _UPLOADS_MAX, _TAILS_MAX = 4, 1_000
+_STOP_SECONDS, _POLL_SECONDS = 5.0, 0.02
 
 
 class _Tail(NamedTuple):
@@ -51,15 +52,25 @@ class WalUploader:
 
     async def upload(self, request: WalUploadRequest) -> WalState:
         """Upload one batch, if the WAL has changed. Raises VolumeFailed or ResticFailed."""
+        if request.is_stopping:
+            await self._wait_for_stop(request.volume)
         async with self._locks.setdefault(request.volume, trio.Lock()):
             with volume_failures():
                 with suppress(FileNotFoundError):  # a segment was recycled, or the volume was replaced
                     return await self._upload_once(request)
                 return await self._upload_once(request)
 
+    async def _wait_for_stop(self, volume: str) -> None:
+        with volume_failures(), trio.move_on_after(_STOP_SECONDS):
+            files = await self._open_files(volume)
+            while await trio.to_thread.run_sync(files.has_open_run):  # noqa: ASYNC110 - the pod sends no event
+                await trio.sleep(_POLL_SECONDS)
+
+    async def _open_files(self, volume: str) -> WalFiles:
+        return await trio.to_thread.run_sync(WalFiles, Path(await self._volumes.ensure_directory(volume, make=False)))
+
     async def _upload_once(self, request: WalUploadRequest) -> WalState:
-        root = Path(await self._volumes.ensure_directory(request.volume, make=False))
-        files = await trio.to_thread.run_sync(WalFiles, root)
+        files = await self._open_files(request.volume)
         if request.repository is None:
             await trio.to_thread.run_sync(files.stop_archiving)
             return WalState()

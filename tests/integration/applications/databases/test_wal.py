@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import datetime as dt
+import functools
 import os
 import struct
+import threading
 from collections.abc import AsyncIterator
 from contextlib import ExitStack, asynccontextmanager
 from pathlib import Path
@@ -26,6 +28,7 @@ from orchestr8.backup.restic.runner import open_restic
 from orchestr8.backup.wal.archive import list_uploads
 from orchestr8.backup.wal.files import WalFiles
 from orchestr8.master.storage.recovery.points import ClaimArchive, DataHistory
+from orchestr8.worker.agent.storage import wal
 from tests.cluster.api import until
 from tests.cluster.data.database_images import NEW_POSTGRES, OLD_POSTGRES
 from tests.integration.applications.databases.containers import Container, Image, new_volume
@@ -62,8 +65,9 @@ class Server:
     def sql(self, text: str, database: str = "app") -> str:
         return self.container.output(f"psql -XqAt -v ON_ERROR_STOP=1 -U postgres {database}", stdin=text)
 
-    async def upload(self) -> WalState:
-        return msgspec.convert(await self.node.call("wal.upload", WalUploadRequest(VOLUME, self.repository)), WalState)
+    async def upload(self, *, is_stopping: bool = False) -> WalState:
+        request = WalUploadRequest(VOLUME, self.repository, is_stopping)
+        return msgspec.convert(await self.node.call("wal.upload", request), WalState)
 
     async def back_up(self) -> BackupRecord:
         """A copy of the idle server stands in for a btrfs snapshot."""
@@ -171,3 +175,25 @@ def test_a_base_backup_leaves_only_segments_in_the_spool(tmp_path: Path, tmp_pat
         container.output("touch /data/wal/position; pg_basebackup -U postgres -c fast -X none -Ft -D - >/dev/null")
         spooled = container.output("ls /data/wal | grep ^0; rm /data/wal/position").split()
     assert spooled and all(len(each) == 24 for each in spooled), spooled
+
+
+async def test_one_upload_has_the_end_of_a_stopping_server(tmp_path: Path, monkeypatch) -> None:
+    def has_open_run(files: WalFiles) -> bool:
+        is_waiting.set()
+        return original(files)
+
+    original, is_waiting = WalFiles.has_open_run, threading.Event()
+    monkeypatch.setenv("PATH", f"{RESTIC.parent}:{os.environ['PATH']}")
+    monkeypatch.setattr(wal, "_STOP_SECONDS", 120)
+    monkeypatch.setattr(WalFiles, "has_open_run", has_open_run)
+    server = Server(Image(f"postgres:{OLD_POSTGRES}", new_volume(tmp_path)), tmp_path)
+    await server.attach()
+    with ExitStack() as stack:
+        stack.enter_context(server.container.serving())
+        await server.upload()
+        server.sql("create table t (n int)")
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(functools.partial(server.upload, is_stopping=True))
+            assert await trio.to_thread.run_sync(is_waiting.wait, 60)
+            await trio.to_thread.run_sync(stack.close)
+    assert [each.runs[-1].has_stopped for each in (await server.archive()).uploads] == [False, True]
