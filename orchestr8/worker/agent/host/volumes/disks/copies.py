@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+import itertools
 import os
 import weakref
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -18,7 +19,8 @@ from orchestr8.api.storage.file_notes import FileNotes
 from orchestr8.backup.restic.consistency import Guard, at_one_instant
 from orchestr8.logs import get_logger
 from orchestr8.rpc.methods.volumes import CloneRequest
-from orchestr8.util.async_programs import open_confined_view, open_program, run_program
+from orchestr8.util.async_programs import in_background, open_confined_view, open_program, run_program
+from orchestr8.util.confinement import ConfinedDirectory
 from orchestr8.util.programs import ProgramFailed
 from orchestr8.worker.agent.host.volumes import freezer
 from orchestr8.worker.agent.host.volumes.base import FrozenFiles, VolumeFailed, volume_failures
@@ -28,6 +30,7 @@ from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk, files_in
 from orchestr8.worker.agent.host.volumes.disks.programs import find_program
 from orchestr8.worker.agent.host.volumes.omissions import CopyMessages, c_locale
 
+_READ_AHEAD_FILES, _READ_AHEAD_BYTES = 4_096, 64 * limits.KIB  # of each file
 _CHANGES_TOO_FAST = (
     "the source has no snapshots, and its files change faster than they can be copied: "
     "move its claim to the class disk, or stop what writes to it"
@@ -67,14 +70,14 @@ class VolumeCopier:
     async def _copy_plainly(self, request: CloneRequest, files: Path, guard: Guard) -> FileNotes:
         async with self._staged(self._directories.new_files, request) as staging:
             async with guard():
-                left_out = await copy_files(files, files_in(staging))
+                left_out = await _copy_with_contents(files, files_in(staging))
             await self._in_thread(self._directories.publish_new, request.name, staging)
         return left_out
 
     async def _copy_into_seed(self, request: CloneRequest, source: VolumeDisk, files: Path) -> FileNotes | None:
         """Return None if this host could not make a seed. A copy that lacks some files cannot take their changes."""
         async with self._staged(self._directories.new_files, request) as staging:
-            left_out = await copy_files(files, files_in(staging))
+            left_out = await _copy_with_contents(files, files_in(staging))
             copy = await self._in_thread(VolumeDisk, staging)
             if not left_out and await self._in_thread(seeds.is_worth_sharing, copy):
                 try:
@@ -133,6 +136,20 @@ async def _send_changes(base: Path, snapshot: Path, target: Path) -> None:
                 (await receiver.finish()).check()
             stream.close()
             (await sender.finish()).check()
+
+
+async def _copy_with_contents(source: Path, target: Path) -> FileNotes:
+    async with in_background(functools.partial(trio.to_thread.run_sync, _read_ahead, source)):
+        return await copy_files(source, target)
+
+
+def _read_ahead(directory: Path) -> None:
+    """Have the disk read many files at once. cp waits for each in turn, and a new snapshot has no cached pages."""
+    with contextlib.suppress(OSError), ConfinedDirectory(directory) as files:
+        for entry in itertools.islice(files.walk(), _READ_AHEAD_FILES):
+            trio.from_thread.check_cancelled()
+            with contextlib.suppress(OSError), entry.open_file() as file:
+                os.posix_fadvise(file, 0, _READ_AHEAD_BYTES, os.POSIX_FADV_WILLNEED)
 
 
 async def copy_files(source: Path, target: Path, *options: str) -> FileNotes:

@@ -11,18 +11,18 @@ from __future__ import annotations
 import contextlib
 import errno
 import fcntl
+import itertools
 import os
 import stat
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 
 from orchestr8.api.storage.trash_entry import TRASH_PREFIX
 from orchestr8.limits import KIB, MIB
 from orchestr8.rpc.methods.volumes import RESTORES, SnapshotRequest
 from orchestr8.util.atomic_files import sync_file_system
-from orchestr8.util.confinement import ConfinedDirectory, open_regular_file
-from orchestr8.util.descriptors import closing_fd
+from orchestr8.util.confinement import ConfinedDirectory, WalkEntry, open_regular_file
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.host.volumes.disks import btrfs, kept_seeds, snapshots, thin
 from orchestr8.worker.agent.host.volumes.disks.disk import VolumeDisk, is_disk
@@ -32,6 +32,7 @@ from orchestr8.worker.agent.host.volumes.disks.space import VolumeSpace
 
 _FICLONE = 0x40049409
 _CHUNK_BYTES, _BLOCK_BYTES = MIB, 4 * KIB
+_BATCH_ENTRIES = 32
 _METADATA_BYTES = KIB  # for each file
 _CAPABILITIES = "security.capability"
 
@@ -62,16 +63,9 @@ class Rebase:
     def fill(self, present: Path) -> None:
         """Give each file its contents, starting from the file that has the same path in ``present``."""
         with ConfinedDirectory(self.files) as files:
-            for entry in files.walk():
-                self._check_cancelled()
-                if stat.S_ISREG((status := entry.status()).st_mode) and not status.st_size:  # else it has two names
-                    with (
-                        open_regular_file(self._source, entry.relative_path) as source,
-                        closing_fd(os.open(entry.name, os.O_RDWR | os.O_NOFOLLOW, dir_fd=entry.parent)) as target,
-                    ):
-                        _share_blocks(present, entry.relative_path, target)
-                        self._write_differences(source.fileno(), target)
-                        _restore_attributes(source.fileno(), target)
+            entries = files.walk()
+            while self._fill_batch(itertools.islice(entries, _BATCH_ENTRIES), present):
+                pass
         sync_file_system(self._disk.mount_point)
 
     def keep(self, entry_id: str) -> None:
@@ -81,9 +75,29 @@ class Rebase:
     def discard(self) -> None:
         delete_subvolume(self._subvolume)
 
+    def _fill_batch(self, entries: Iterable[WalkEntry], present: Path) -> bool:
+        """Return whether there were entries. The disk reads a batch at once, because each read has a long latency."""
+        has_entries, pairs = False, list[tuple[int, int]]()
+        with contextlib.ExitStack() as stack:
+            for entry in entries:
+                has_entries = True
+                self._check_cancelled()
+                if stat.S_ISREG((status := entry.status()).st_mode) and not status.st_size:  # else it has two names
+                    source = stack.enter_context(open_regular_file(self._source, entry.relative_path)).fileno()
+                    target = os.open(entry.name, os.O_RDWR | os.O_NOFOLLOW, dir_fd=entry.parent)
+                    stack.callback(os.close, target)
+                    _share_blocks(present, entry.relative_path, target)
+                    os.ftruncate(target, os.fstat(source).st_size)
+                    pairs.append((source, target))
+                    for each in (source, target):
+                        os.posix_fadvise(each, 0, _CHUNK_BYTES, os.POSIX_FADV_WILLNEED)
+            for source, target in pairs:
+                self._write_differences(source, target)
+                _restore_attributes(source, target)
+        return has_entries
+
     def _write_differences(self, source: int, target: int) -> None:
         size_bytes, offset = os.fstat(source).st_size, 0
-        os.ftruncate(target, size_bytes)
         while (offset := min(_find_data(each, offset, size_bytes) for each in (source, target))) < size_bytes:
             self._check_cancelled()
             wanted, found = (os.pread(each, _CHUNK_BYTES, offset) for each in (source, target))

@@ -154,3 +154,18 @@ async def test_volume_without_snapshots_is_refused(volumes: LinuxVolumes) -> Non
     await volumes.ensure_directory("pv", make=True, layout=VolumeLayout(fs_type=EXT4, size_bytes=32 * MIB))
     with pytest.raises(VolumeFailed, match="only a thin volume"):
         await volumes.disks.rebase(RebaseRequest("pv", await fetch(volumes, b"earlier")))
+
+
+async def test_every_file_of_several_batches_gets_its_contents(volumes: LinuxVolumes) -> None:
+    files, fetched = await create(volumes), await create(volumes, "fetched")
+    for number in range(100):
+        (files / f"{number}").write_bytes(b"present" * number)
+        (fetched / f"{number}").write_bytes(os.urandom(100 * number))
+        (fetched / f"link-{number}").hardlink_to(fetched / f"{number // 2}")
+    earlier = await read_files(volumes, "fetched")
+    await volumes.remove(TrashOrigin(volume="fetched", reason=DELETED))
+    (entry,) = await volumes.trash.entries()
+
+    await volumes.disks.rebase(RebaseRequest("pv", entry.id))
+    await volumes.undelete("pv", entry.id, ORIGIN)
+    assert await read_files(volumes) == earlier and not await volumes.trash.entries()
