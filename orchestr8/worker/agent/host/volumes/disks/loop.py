@@ -28,6 +28,8 @@ _DISCARD_BYTES = 1 << 30
 _ATTACH_TRIES = 32
 _TAKEN = (errno.EBUSY, errno.ENXIO, errno.ENOENT, errno.ENODEV, errno.EEXIST)  # another process was quicker
 _DEVICES = Path("/sys/block")
+_REMEMBERED_MAX = 4_096
+_last_devices: dict[str, str] = {}  # by the image's name; only a hint, since devices detach themselves
 
 
 @contextlib.contextmanager
@@ -37,6 +39,9 @@ def attached(image: Path, *, may_discard: bool = False) -> Iterator[str]:
     An existing device is reused: a container may still have it mounted, and two devices would corrupt the image.
     """
     device, descriptor = _open_existing(image) or _attach(image, may_discard)
+    if len(_last_devices) >= _REMEMBERED_MAX:
+        _last_devices.clear()
+    _last_devices[image.name] = Path(device).name
     with closing_fd(descriptor):
         _set_discards(device, may_discard)
         fcntl.ioctl(descriptor, _SET_CAPACITY)  # the image may have grown
@@ -66,20 +71,27 @@ def _set_discards(device: str, may_discard: bool) -> bool:
 
 def _open_existing(image: Path) -> tuple[str, int] | None:
     """Find the device by the image's unique name, because device numbers change at boot and directories are renamed."""
-    status = image.stat()
-    for backing_file in _DEVICES.glob("loop*/loop/backing_file"):
-        device = f"/dev/{backing_file.parent.parent.name}"
+    inode = image.stat().st_ino
+    for name in _list_candidates(image):
+        device, backing_file = f"/dev/{name}", _DEVICES / name / "loop/backing_file"
         try:
             if not backing_file.read_bytes().rstrip().endswith(os.fsencode(image.name)):
                 continue
             with Path(device).open("rb", buffering=0) as opened:
                 backing = _STATUS.unpack(fcntl.ioctl(opened, _GET_STATUS, bytes(_STATUS.size)))
-                if backing[1] == status.st_ino:
+                if backing[1] == inode:
                     return device, os.dup(opened.fileno())
         except OSError as error:
             if error.errno not in (errno.ENOENT, errno.ENXIO, errno.ENODEV):  # detached during the search
                 raise
     return None
+
+
+def _list_candidates(image: Path) -> Iterator[str]:
+    """Yield the image's last device first, because a host may have hundreds."""
+    if last := _last_devices.get(image.name):
+        yield last
+    yield from (each.name for each in _DEVICES.iterdir() if each.name.startswith("loop"))
 
 
 def _attach(image: Path, may_discard: bool, mode: str = "r+b") -> tuple[str, int]:
