@@ -1,8 +1,10 @@
-"""Helpers for waking tasks: a reusable event, aligned timers for periodic tasks, and a timeout that skips stalls."""
+"""Helpers for waking tasks: a reusable event, aligned timers, the pauses of a poll, and a timeout that skips stalls."""
 
 from __future__ import annotations
 
 import trio
+
+from orchestr8.util.retries import poll_pause
 
 _STEP_SECONDS = 0.1
 _STALL_SECONDS = 0.25  # the most that one step counts for
@@ -26,6 +28,16 @@ async def cancel_after_running(scope: trio.CancelScope, seconds: float) -> None:
         await trio.sleep(min(seconds, _STEP_SECONDS))
         seconds -= min(trio.current_time() - started, _STALL_SECONDS)
     scope.cancel()
+
+
+class Poll:
+    """The pauses of one wait for a condition. They are short at first, and grow to ``longest_seconds``."""
+
+    def __init__(self, longest_seconds: float) -> None:
+        self._longest_seconds, self._started = longest_seconds, trio.current_time()
+
+    async def pause(self) -> None:
+        await trio.sleep(poll_pause(trio.current_time() - self._started, self._longest_seconds))
 
 
 class Wakeup:

@@ -8,7 +8,6 @@ which needs neither the backup target nor another host, and a new leader can fin
 from __future__ import annotations
 
 from contextlib import suppress
-from functools import partial
 from shlex import quote
 from typing import TypeVar
 
@@ -53,6 +52,7 @@ from orchestr8.master.volume_rules import matching as rules
 from orchestr8.master.volume_rules.backup_target import target_repository
 from orchestr8.rpc.methods.volumes import VOLUME_REBASE, RebaseRequest
 from orchestr8.util.names import is_generated_for
+from orchestr8.util.wakeup import Poll
 
 # The plan has checked the requester's access to the data. Quotas and Pod Security still apply.
 _IDENTITY = Identity("system:rewind", ("system:masters",))
@@ -153,9 +153,7 @@ class Fetch:
         pod = scratch_pod(server, self._name, self._owner, activeDeadlineSeconds=_REPLAY_SECONDS, **fields)
         try:
             await self._client.create(self._client.target("v1", "Pod", self._namespace, ""), pod)
-            await scratch.wait_for_success(
-                self._deps, self._namespace, self._name, partial(trio.sleep, scratch.POLL_SECONDS)
-            )
+            await scratch.wait_for_success(self._deps, self._namespace, self._name, Poll(scratch.POLL_SECONDS).pause)
         except scratch.ContainerFailed as error:  # the log may quote data, and this message becomes an event
             if "No space left on device" in error.log:
                 raise OperationFailed(
@@ -195,8 +193,9 @@ class Fetch:
             if obj is not None:
                 await scratch.delete_object(self._client, obj)
         with trio.move_on_after(_TRASH_SECONDS):
-            while self._find_own(PersistentVolumeClaim) or self._has_volume(claim):  # noqa: ASYNC110 - it is brief
-                await trio.sleep(scratch.POLL_SECONDS)
+            poll = Poll(scratch.POLL_SECONDS)
+            while self._find_own(PersistentVolumeClaim) or self._has_volume(claim):
+                await poll.pause()
 
     def _has_volume(self, claim: PersistentVolumeClaim | None) -> bool:
         name = claim.spec.volume_name if claim is not None else None

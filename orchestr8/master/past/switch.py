@@ -28,6 +28,7 @@ from orchestr8.master.storage.restore_points.claims import create_snapshots, des
 from orchestr8.master.storage.transfer.sources import present_volume
 from orchestr8.rpc.methods.volumes import SCOPE, SNAPSHOT_ROLL_BACK, SnapshotReference
 from orchestr8.util.names import is_generated_for
+from orchestr8.util.wakeup import Poll
 
 _POLL_SECONDS = 0.05
 _LIST_SECONDS, _NODE_SECONDS = 5.0, 120.0
@@ -98,8 +99,9 @@ class DataSwitch:
         return [each for each in others if is_generated_for(each.obj.metadata.uid, uid)]
 
     async def _wait_for_restores(self) -> None:
-        while self._restores():  # noqa: ASYNC110 - a restore has its own timeouts
-            await trio.sleep(_POLL_SECONDS)
+        poll = Poll(_POLL_SECONDS)
+        while self._restores():  # a restore has its own timeouts
+            await poll.pause()
 
     async def _roll_back(self, data: EarlierClaimData) -> None:
         deps, state, mark = self._deps, self._state, lock_steps.mark_of("rewind", self._run.operation)

@@ -30,6 +30,7 @@ from orchestr8.master.storage.transfer.sources import present_volume
 from orchestr8.master.volume_rules.data_rollback import unfinished_rollback
 from orchestr8.store.command import Delete, Key
 from orchestr8.store.view import View
+from orchestr8.util.wakeup import Poll
 
 _POLL_SECONDS = 0.05
 _CREATE_SECONDS = 10.0
@@ -63,8 +64,9 @@ class Workloads:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._end_when_cancelled, nursery.cancel_scope)
                 with trio.move_on_after(_CREATE_SECONDS):
-                    while not all(self.pods([key]) for key in self.scaled_up(group)):  # noqa: ASYNC110 - it is brief
-                        await trio.sleep(_POLL_SECONDS)
+                    poll = Poll(_POLL_SECONDS)
+                    while not all(self.pods([key]) for key in self.scaled_up(group)):
+                        await poll.pause()
                 await wait_for_starting(self._run, [key.name for key in self.scaled_up(group)])
                 nursery.cancel_scope.cancel()
         await propose_steps(self._run.deps, self._forget_stopped_step)
@@ -88,11 +90,11 @@ class Workloads:
 
     async def _wait_until_gone(self, find_pods: Callable[[], list[Pod]]) -> None:
         seconds = max(map(lock_steps.grace_seconds, find_pods()), default=0) + _STOP_MARGIN_SECONDS
-        deadline = trio.current_time() + seconds
+        deadline, poll = trio.current_time() + seconds, Poll(_POLL_SECONDS)
         while pods := find_pods():
             if trio.current_time() >= deadline:
                 raise OperationFailed(f"pod {pods[0].metadata.name} did not stop within {seconds:.0f} s")
-            await trio.sleep(_POLL_SECONDS)
+            await poll.pause()
 
     async def _end_when_cancelled(self, scope: trio.CancelScope) -> None:
         operation = self._run.operation

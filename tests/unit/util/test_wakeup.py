@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import trio
 
-from orchestr8.util.wakeup import cancel_after_running, next_tick
+from orchestr8.util.wakeup import Poll, cancel_after_running, next_tick
 
 
 async def test_periodic_tasks_wake_together_and_within_their_period(autojump_clock) -> None:
@@ -32,3 +32,12 @@ async def test_timeout_does_not_count_a_stall(stall_seconds: float, expected: fl
         autojump_clock.jump(stall_seconds)
         await trio.sleep_forever()
     assert trio.current_time() == pytest.approx(expected)
+
+
+async def test_a_poll_looks_often_at_first_and_then_at_its_longest_pause(autojump_clock) -> None:
+    poll, pauses = Poll(0.1), []
+    for _ in range(50):
+        started = trio.current_time()
+        await poll.pause()
+        pauses.append(round(trio.current_time() - started, 3))
+    assert (pauses[0], pauses[-1]) == (0.01, 0.1) and pauses == sorted(pauses)

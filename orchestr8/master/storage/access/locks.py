@@ -23,6 +23,7 @@ from orchestr8.store.view import View
 from orchestr8.util.clock import Clock
 from orchestr8.util.names import NameGenerator
 from orchestr8.util.retries import OUTDATED_VIEW, Attempts
+from orchestr8.util.wakeup import Poll
 
 T = TypeVar("T")
 _RENEW_SECONDS = lock_steps.HOLD_SECONDS / 3
@@ -96,9 +97,10 @@ class VolumeLocks:
         lock_steps.check_replaceable(self._store.view(), volumes)
         seconds = max(map(lock_steps.grace_seconds, pods), default=0) + _STOP_MARGIN_SECONDS
         with trio.move_on_after(seconds):
+            poll = Poll(_POLL_SECONDS)
             while lock_steps.pods_using(self._store.view(), volumes):
                 await self.propose(lambda view: lock_steps.stop_step(view, volumes, self._clock.now()))
-                await trio.sleep(_POLL_SECONDS)
+                await poll.pause()
         lock_steps.check_unused(self._store.view(), volumes)
         await self.propose(lambda view: lock_steps.renew_step(view, volumes, mark, self._clock.now()))
         return [pod.metadata.name for pod in pods]

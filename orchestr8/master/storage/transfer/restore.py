@@ -66,6 +66,7 @@ from orchestr8.master.volume_rules.backup_target import target_repository
 from orchestr8.master.volume_rules.deleted_data import is_in_owning_namespace
 from orchestr8.master.volume_rules.volume_backups import protected_until
 from orchestr8.store.view import View
+from orchestr8.util.wakeup import Poll
 
 _BIND_SECONDS, _POLL_SECONDS = 15.0, 0.1
 
@@ -280,14 +281,14 @@ class ClaimRestore:
             return lock_steps.put_step([with_metadata(claim, annotations=annotations)])
 
         await VolumeLocks(self._deps.store, self._deps.clock, self._deps.names).propose(select_node)
-        deadline = trio.current_time() + _BIND_SECONDS
+        deadline, poll = trio.current_time() + _BIND_SECONDS, Poll(_POLL_SECONDS)
         while True:
             try:
                 return listing.find_volume(self._deps.store.view(), self._namespace, self._claim)[1]
             except BadRequest:
                 if trio.current_time() >= deadline:
                     raise
-            await trio.sleep(_POLL_SECONDS)
+            await poll.pause()
 
     def _csi_claim(self, params: RestoreParameters) -> PersistentVolumeClaim | None:
         """Return the claim if a backup is restored to it, and it has a CSI volume or is waiting for one."""
