@@ -8,13 +8,14 @@ from functools import partial
 from pathlib import Path
 
 from tests.bench import machine
-from tests.bench.everyday import releases
+from tests.bench.everyday import data, releases
 from tests.bench.everyday.bench import open_bench
 from tests.bench.figures import Figure
 from tests.bench.run import Run, parts_of
 
 _PARTS = {
     "releases": releases.measure,
+    "data": data.measure,
 }
 
 

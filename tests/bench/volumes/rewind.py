@@ -67,7 +67,7 @@ class _Benchmark:
     def _measure(self, step: str, prepare: Callable[[], None], act: Callable[[], None]) -> None:
         shop, visitors = self._shop, Visitors(self._shop.address, HOST)
         with visitors.running():
-            self._wait_for_backups()
+            wait_for_backups(shop)
             prepare()
             with visitors.during(step):
                 started = time.monotonic()
@@ -83,10 +83,8 @@ class _Benchmark:
 
     def _release_and_drop_the_table(self) -> None:
         """The new image causes a restore point, which also gives the files a state from before the moment."""
-        shop, tag = self._shop, f"release-{self._shop.version}"
-        image = images.stack("shop", tag, self._image, [{"release": (tag.encode(), 0o644)}], cmd=["shop"])
-        images.push(image, f"{shop.cluster.lab[REGISTRY_HOST].ip}:{REGISTRY.partition(':')[2]}")
-        shop.deploy(image=f"{REGISTRY}/shop:{tag}")
+        shop = self._shop
+        shop.deploy(image=push_release(shop, self._image, f"release-{shop.version}"))
         self._moment = dt.datetime.now(dt.UTC)
         shop.query("drop table catalogue")
 
@@ -97,18 +95,6 @@ class _Benchmark:
     def _rewind_to_point(self) -> None:
         output = self._shop.cli("rollback", "app/shop", "--with-data", "--yes")
         assert f"Claim {_CLAIM} is restored from a snapshot" in output, output
-
-    def _wait_for_backups(self) -> None:
-        """A rewind causes a new base backup, which must not compete with the next step."""
-
-        def is_settled() -> bool:
-            status = json.loads(volume_of(self._shop.space, _CLAIM)["metadata"]["annotations"].get(BACKUP_STATUS, "{}"))
-            operations = self._shop.cluster.api.items("/apis/ops.orchestr8.io/v1/operations")
-            if any(each["status"]["phase"] not in FINAL_PHASES for each in operations):  # a prune follows each backup
-                return False
-            return "verified" in status and status["last"]["at"] >= status.get("archive", {}).get("baseDueAt", "9")
-
-        until("no backup is running", is_settled, holds=bool, seconds=_HANG_SECONDS, step=2)
 
     def figures(self) -> list[Figure]:
         waits = {step: [max(visit.seconds for visit in each) for each in found] for step, found in self.visits.items()}
@@ -124,6 +110,32 @@ class _Benchmark:
         return figures
 
 
+def wait_for_backups(shop: Shop) -> None:
+    """A rewind causes a new base backup, which must not compete with the next step."""
+
+    def is_settled() -> bool:
+        status = json.loads(volume_of(shop.space, _CLAIM)["metadata"]["annotations"].get(BACKUP_STATUS, "{}"))
+        operations = shop.cluster.api.items("/apis/ops.orchestr8.io/v1/operations")
+        if any(each["status"]["phase"] not in FINAL_PHASES for each in operations):  # a prune follows each backup
+            return False
+        return "verified" in status and status["last"]["at"] >= status.get("archive", {}).get("baseDueAt", "9")
+
+    until("no backup is running", is_settled, holds=bool, seconds=_HANG_SECONDS, step=2)
+
+
+def push_release(shop: Shop, base: images.Image, tag: str) -> str:
+    """Push the shop's image with one more layer, and return its name."""
+    image = images.stack("shop", tag, base, [{"release": (tag.encode(), 0o644)}], cmd=["shop"])
+    images.push(image, f"{shop.cluster.lab[REGISTRY_HOST].ip}:{REGISTRY.partition(':')[2]}")
+    return f"{REGISTRY}/shop:{tag}"
+
+
+def set_backup_target(cluster: Cluster, garage: Garage) -> None:
+    keys = [f"--from-literal={name}={value}" for name, value in garage.credentials.items()]
+    cluster.cli("create", "secret", "generic", "s3-keys", "-n", "kube-system", *keys)
+    cluster.cli("backup", "target", "set", garage.address, "--secret=s3-keys")
+
+
 def measure(mib: int, rounds: int) -> list[Figure]:
     lab = Lab(hosts=["m1", "w1"], registry=True)
     with lab, Cluster(lab, ["m1"], ["w1"]) as cluster, Garage(lab.directory / "garage", lab) as garage:
@@ -132,9 +144,7 @@ def measure(mib: int, rounds: int) -> list[Figure]:
         cluster.start_workers()
         with ingress_enabled(cluster), entered(lab.segment):
             benchmark = _Benchmark(Shop(cluster, Space(cluster.api, "default"), lab["w1"].ip), mib)
-            keys = [f"--from-literal={name}={value}" for name, value in garage.credentials.items()]
-            cluster.cli("create", "secret", "generic", "s3-keys", "-n", "kube-system", *keys)
-            cluster.cli("backup", "target", "set", garage.address, "--secret=s3-keys")
+            set_backup_target(cluster, garage)
             for _ in range(rounds):
                 benchmark.run_round()
     return benchmark.figures()
