@@ -51,7 +51,9 @@ async def release(cluster, version, options=""):
 
 async def settled_time(cluster):
     await trio.sleep(INTERVAL + 7)
-    return cluster.world.clock.now().isoformat(timespec="seconds")
+    time = cluster.world.clock.now().isoformat(timespec="seconds")
+    await trio.sleep(1)  # a restore point of the same second would stand for that time
+    return time
 
 
 def undo_command(output):

@@ -50,7 +50,9 @@ def shop(tmp_path, inline_threads, monkeypatch):
 
 async def settled_time(cluster):
     await trio.sleep(INTERVAL + 7)
-    return cluster.world.clock.now().isoformat(timespec="seconds")
+    time = cluster.world.clock.now().isoformat(timespec="seconds")
+    await trio.sleep(1)  # a restore point of the same second would stand for that time
+    return time
 
 
 async def observe(cluster):
