@@ -9,18 +9,20 @@ round fills the caches and is reported separately.
 from __future__ import annotations
 
 import argparse
+import compileall
 import json
 import random
 import statistics
 import time
 from pathlib import Path
 
+from tests import ROOT
 from tests.cluster.api import until
 from tests.cluster.cluster import ORCHESTR8, Cluster
 from tests.cluster.images import archives
 from tests.cluster.lab import Lab, images
 
-TARGET_SECONDS = 2.0
+TARGET_SECONDS = {"extra_seconds": 0.5, "first_extra_seconds": 1.5}  # before the scaling of tests.bench.everyday
 BASE = "localhost/base:1"
 DOCKERFILE = f"""\
 FROM {BASE}
@@ -60,6 +62,7 @@ def _wait_for_page(cluster: Cluster, directory: Path, address: str) -> None:
 
 
 def measure(rounds: int, base_mb: int) -> dict[str, list[float]]:
+    compileall.compile_dir(ROOT / "orchestr8", quiet=1)  # as in an installed version
     timers = {"podman": _time_podman, "orchestr8": _time_deploy}
     seconds: dict[str, list[float]] = {name: [] for name in timers}
     with Lab(hosts=("one",)) as lab, Cluster(lab, ["one"], ["one"]) as cluster:

@@ -15,13 +15,14 @@ import re
 import statistics
 import time
 
-from tests.bench.deploy import BASE, DOCKERFILE, TARGET_SECONDS
+from tests.bench.deploy import BASE, DOCKERFILE
 from tests.cluster.api import until
 from tests.cluster.cluster import ORCHESTR8, Cluster
 from tests.cluster.images import archives
 from tests.cluster.lab import Lab, images
 from tests.support.git_server import Repository, git_server
 
+TARGET_SECONDS = 2.0
 _POLL_SECONDS, _GIVE_UP_SECONDS = 0.1, 300
 
 
