@@ -93,17 +93,25 @@ def name_for(prefix: str, namespace: str) -> str:
 
 
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
+class BuilderPod:
+    """The pod that a builder joins. ``first_user_id`` is the builder's root user on the host."""
+
+    sandbox: Sandbox
+    first_user_id: int
+    files: Sequence[Mount]
+
+
+@dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
 class BuildJob:
     """One build.
 
     ``workspace`` holds ``context``, and receives an OCI layout in ``image``. ``cache`` outlives the build. The builder
     can change both, but not ``layers``, which holds the blobs that it need not export. ``bases`` maps names in the
-    Dockerfile to the IDs of images in ``node_store``. ``first_user_id`` is the builder's root user on the host.
+    Dockerfile to the IDs of images in ``node_store``. ``wait_for_pod`` is called as late as possible.
     """
 
     namespace: str
-    sandbox: Sandbox
-    first_user_id: int
+    wait_for_pod: Callable[[], Awaitable[BuilderPod]]
     workspace: Path
     layers: Path
     cache: Path
@@ -115,7 +123,6 @@ class BuildJob:
     podman_version: str
     limits: ResourceLimits
     disk_bytes: int
-    pod_files: Sequence[Mount]
 
     @property
     def cache_store(self) -> Path:
@@ -169,8 +176,10 @@ class PodmanBuilder:
         inputs = PlanInputs(bases=bases, copied=copied, podman_version=job.podman_version)
         plan = await write_plan(job.dockerfile, inputs, job.workspace)
         await trio.to_thread.run_sync(_prepare_workspace, job, plan, self._process)
+        pod = await job.wait_for_pod()
+        await trio.to_thread.run_sync(_create_root, job.root, pod.first_user_id)
         log = BuildLog(plan.steps, job.secrets.values())
-        body = self._container_body(job) | translate.in_group(await self._groups.parent(None), of_one_pod=False)
+        body = self._container_body(job, pod) | translate.in_group(await self._groups.parent(None), of_one_pod=False)
         # A named pipe applies backpressure to a noisy build, which would otherwise fill a log file.
         async with trio.lowlevel.FdStream(os.open(job.workspace / "output", os.O_RDONLY | os.O_NONBLOCK)) as output:
             try:
@@ -215,7 +224,7 @@ class PodmanBuilder:
                 async for chunk in chunks:
                     await file.write(chunk)
 
-    def _container_body(self, job: BuildJob) -> dict[str, Any]:
+    def _container_body(self, job: BuildJob, pod: BuilderPod) -> dict[str, Any]:
         host_paths = filter(os.path.exists, ("/usr", str(Path(own_system().distribution.authorities).parent)))
         spec = ContainerSpec(
             name="builder",
@@ -226,9 +235,9 @@ class PodmanBuilder:
             working_dir="/work",
             mounts=(
                 *(Mount(source=path, target=path, read_only=True) for path in host_paths),
-                Mount(source=str(job.workspace), target="/work", idmapped=bool(job.first_user_id)),
-                Mount(source=str(job.cache), target="/cache", idmapped=bool(job.first_user_id)),
-                *job.pod_files,
+                Mount(source=str(job.workspace), target="/work", idmapped=bool(pod.first_user_id)),
+                Mount(source=str(job.cache), target="/cache", idmapped=bool(pod.first_user_id)),
+                *pod.files,
             ),
             limits=job.limits,
             pids_limit=limits.BUILD_PROCESSES,
@@ -240,11 +249,10 @@ class PodmanBuilder:
         name = name_for(_CONTAINER, job.namespace)
         own = {"name": name, "labels": {}, "rootfs": str(job.root), "unmask": ["/proc/*"]}
         own["selinux_opts"] = ["type:spc_t"]  # the confined type may neither mount layers nor use our directories
-        return translate.container_body(job.sandbox, spec, self._process) | own
+        return translate.container_body(pod.sandbox, spec, self._process) | own
 
 
 def _prepare_workspace(job: BuildJob, plan: WrittenPlan, process: ProcessLimits) -> None:
-    _create_root(job.root, job.first_user_id)
     os.mkfifo(job.workspace / "output")
     (job.workspace / "status").touch()
     _export_base_layers(job, plan.base_layers)

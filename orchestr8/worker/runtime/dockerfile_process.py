@@ -5,6 +5,7 @@ A thread would not do: it cannot be stopped, and it shares the interpreter's loc
 
 from __future__ import annotations
 
+import hashlib
 import os
 import signal
 import sys
@@ -20,6 +21,7 @@ from orchestr8.backup.restic.process import with_low_priority
 from orchestr8.errors import BadRequest
 from orchestr8.util.limited_programs import ChildLimits, DiskLimitExceeded, run_limited
 from orchestr8.util.programs import ProgramTimeout
+from orchestr8.util.sized_cache import SizedCache
 from orchestr8.util.trees import temporary_directory
 from orchestr8.worker.runtime import dockerfile_child
 from orchestr8.worker.runtime.dockerfile_child import (
@@ -34,6 +36,7 @@ T = TypeVar("T", DockerfileOutline, WrittenPlan)
 
 # The deadline also covers copying files of the context, at a low priority on a busy node.
 LIMITS = ChildLimits(memory_bytes=512 * limits.MIB, disk_bytes=8 * limits.MIB, output_bytes=8 * limits.MIB, seconds=600)
+_OUTLINES_MAX, _OUTLINE_BYTES_MAX = 64, 256 * limits.KIB
 _COMMAND = (sys.executable, "-P", "-B", "-m", dockerfile_child.__name__)
 
 
@@ -44,16 +47,27 @@ class OutlinedDockerfile(msgspec.Struct, frozen=True):
     outline: DockerfileOutline
 
 
-async def read_dockerfile(request: BuildParams, architecture: str) -> OutlinedDockerfile:
-    """Raises BadRequest and OSError."""
-    source = DockerfileSource(
-        text=request.dockerfile,
-        args=request.args,
-        target=request.target,
-        architecture=architecture,
-        secret_ids=tuple(request.secrets),
-    )
-    return OutlinedDockerfile(source, await _run_child(source, None, None, DockerfileOutline))
+class DockerfileReader:
+    """Remembers recent outlines, because a Dockerfile rarely changes between builds."""
+
+    def __init__(self) -> None:
+        self._outlines = SizedCache[tuple[str, bytes], DockerfileOutline](_OUTLINES_MAX, _OUTLINE_BYTES_MAX)
+
+    async def read(self, namespace: str, request: BuildParams, architecture: str) -> OutlinedDockerfile:
+        """Raises BadRequest and OSError."""
+        source = DockerfileSource(
+            text=request.dockerfile,
+            args=request.args,
+            target=request.target,
+            architecture=architecture,
+            secret_ids=tuple(request.secrets),
+        )
+        # With a shared key, the duration of a build would confirm a guess at another namespace's arguments.
+        key = namespace, hashlib.sha256(msgspec.msgpack.encode(source)).digest()
+        if (outline := self._outlines.get(key)) is None:
+            outline = await _run_child(source, None, None, DockerfileOutline)
+            self._outlines.put(key, outline, len(msgspec.msgpack.encode(outline)))
+        return OutlinedDockerfile(source, outline)
 
 
 async def write_plan(dockerfile: OutlinedDockerfile, inputs: PlanInputs, workspace: Path) -> WrittenPlan:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import json
 
+import msgspec
 import pytest
 
 from orchestr8 import limits
@@ -12,7 +13,7 @@ from orchestr8.api.images.builds import BuildParams
 from orchestr8.errors import BadRequest
 from orchestr8.worker.runtime import dockerfile_process
 from orchestr8.worker.runtime.dockerfile_child import PlanInputs
-from orchestr8.worker.runtime.dockerfile_process import LIMITS, read_dockerfile, write_plan
+from orchestr8.worker.runtime.dockerfile_process import LIMITS, DockerfileReader, write_plan
 from tests.support.units.restrictions import call_restricted
 
 LAYER = f"sha256:{'1' * 64}"
@@ -22,6 +23,10 @@ INPUTS = PlanInputs(bases={"docker.io/library/base:latest": BASE}, copied={}, po
 
 def params(text):
     return BuildParams(pod_uid="uid", context=LAYER, dockerfile=text)
+
+
+async def read_dockerfile(request, architecture):
+    return await DockerfileReader().read("shop", request, architecture)
 
 
 async def interpret(text, workspace):
@@ -47,6 +52,16 @@ async def test_plan_is_written_under_the_restrictions_of_the_workers_unit(worksp
     assert {each.name for each in workspace.iterdir()} == {"context", "generated", "Dockerfile", "ignore"}
     assert (workspace / "Dockerfile").read_text().startswith(f"FROM {hashlib.sha256(BASE).hexdigest()}")
     assert [each.read_text() for each in workspace.glob("generated/*/END")] == ["hello\n"]
+
+
+async def test_outline_is_reused_only_for_the_same_namespace_and_arguments(monkeypatch):
+    reader, request = DockerfileReader(), params("ARG BASE=base\nFROM $BASE\n")
+    first = await reader.read("shop", request, "amd64")
+    monkeypatch.setattr(dockerfile_process, "LIMITS", LIMITS._replace(seconds=0.001))
+    assert await reader.read("shop", request, "amd64") == first
+    for namespace, changed in (("bank", request), ("shop", msgspec.structs.replace(request, args={"BASE": "other"}))):
+        with pytest.raises(BadRequest, match="exceeded the limit"):
+            await reader.read(namespace, changed, "amd64")
 
 
 async def test_mistake_is_reported_with_its_line(workspace):

@@ -38,8 +38,8 @@ from orchestr8.worker.agent.pods.container_spec import container_limits
 from orchestr8.worker.agent.pods.pod_task import PodTask
 from orchestr8.worker.agent.pods.sandbox_spec import HOSTS, RESOLV_CONF, first_user_id
 from orchestr8.worker.runtime.base import Mount
-from orchestr8.worker.runtime.builder import KILLED, BuildJob, PodmanBuilder
-from orchestr8.worker.runtime.dockerfile_process import read_dockerfile
+from orchestr8.worker.runtime.builder import KILLED, BuilderPod, BuildJob, PodmanBuilder
+from orchestr8.worker.runtime.dockerfile_process import DockerfileReader
 from orchestr8.worker.runtime.podman_layers import image_layer_digests
 
 _SPACE_HINT = (
@@ -83,6 +83,7 @@ class BuildService:
         self._tasks = tasks
         self._loaded = loaded
         self._make_room = make_room
+        self._dockerfiles = DockerfileReader()
         self._build_ended = Wakeup()
         self._queue = BuildQueue(_QUEUE_LIMITS, limits.BUILD_HEAD_START_SECONDS)
         self._running: dict[str, trio.CancelScope] = {}  # by namespace
@@ -255,9 +256,19 @@ class BuildService:
                 await trio.sleep(_POLL_SECONDS)
         raise Unavailable("the build pod did not start: see `orchestr8 events -A`")
 
+    async def _wait_for_network(self, uid: str) -> BuilderPod:
+        task = await self._wait_for_pod(uid, _has_network)
+        if (observed := task.observed).sandbox is None or task.is_terminating:
+            raise Unavailable("the build pod was stopped: run the command again")
+        return BuilderPod(
+            sandbox=observed.sandbox,
+            first_user_id=first_user_id(task.pod, observed.ips),
+            files=[Mount(source=observed.paths[each], target=each) for each in (HOSTS, RESOLV_CONF)],
+        )
+
     async def _build(self, request: BuildParams, task: PodTask, stream: ReplyStream[BuildEvent]) -> BuildResult:
         pod, architecture = task.pod, self._context.facts.architecture
-        dockerfile = await read_dockerfile(request, architecture)
+        dockerfile = await self._dockerfiles.read(pod.metadata.namespace, request, architecture)
         bases = {
             local_name(each): await self._ensure_base(each.exact, pod, request.no_cache, stream)
             for each in dockerfile.outline.base_images
@@ -272,13 +283,9 @@ class BuildService:
         cache = await trio.to_thread.run_sync(self._files.open_cache, image_directory, name)
         context = await self._find_context(request, namespace)
         workspace = await trio.to_thread.run_sync(self._files.prepare, namespace, image_directory, context, usable)
-        observed = (await self._wait_for_pod(request.pod_uid, _has_network)).observed
-        if observed.sandbox is None or task.is_terminating:
-            raise Unavailable("the build pod was stopped: run the command again")
         job = BuildJob(
             namespace=namespace,
-            sandbox=observed.sandbox,
-            first_user_id=first_user_id(pod, observed.ips),
+            wait_for_pod=functools.partial(self._wait_for_network, request.pod_uid),
             workspace=workspace,
             layers=self._files.layers(namespace),
             cache=cache,
@@ -290,7 +297,6 @@ class BuildService:
             podman_version=await self._context.runtime.version(),
             limits=container_limits(pod, pod.spec.containers[0]),
             disk_bytes=_disk_limit(pod, request),
-            pod_files=[Mount(source=observed.paths[each], target=each) for each in (HOSTS, RESOLV_CONF)],
         )
         if code := await self._run_builder(job, stream):
             raise BadRequest(_explain_failure(code, task, job))
