@@ -17,6 +17,8 @@ DEFINITION = f"{PLURAL}.{GROUP}"
 FINALIZER = f"{GROUP}/delete-objects"
 HEALTHY, RELEASING, DEGRADED, DOWN, STOPPED = "Healthy", "Releasing", "Degraded", "Down", "Stopped"
 STARTING = "Starting"  # the health while new pods are on their way, or planned work keeps them back
+SLEEPING = "Sleeping"  # the health from the stop of an idle application's pods until they have started again
+FALLING_ASLEEP = "FallingAsleep"  # the reason of Healthy, while its pods stop and its last changes are backed up
 UNHEALTHY_REASONS = (
     (SITE_DOWN := "SiteDown"),
     (CERTIFICATE_INVALID := "CertificateInvalid"),
@@ -27,6 +29,7 @@ UNHEALTHY_REASONS = (
     (DATABASE_MISSING := "DatabaseMissing"),
     (CLAIM_MISSING := "ClaimMissing"),
     (VOLUME_FULL := "VolumeFull"),
+    (CANNOT_WAKE := "CannotWake"),
 )
 READY = "Ready"
 NO_DATA, BACKED_UP, PARTLY_BACKED_UP, NOT_BACKED_UP = "no data", "backed up", "partly backed up", "not backed up"
@@ -149,6 +152,7 @@ class ApplicationSpec(_Fields, frozen=True):
     rehearse: bool = False
     rehearse_paths: tuple[str, ...] = ()
     calls: tuple[str, ...] = ()
+    sleep_after: str = ""
     updates: UpdateOptions = UpdateOptions()
     previews: PreviewsSpec | None = None
     deleted_data: Literal["refuse", "restore", "ignore"] = "refuse"
@@ -332,9 +336,9 @@ class Application(msgspec.Struct, frozen=True):
             reason, message = "Deleting", ""
         elif self.has_new_spec or status.health == RELEASING:
             reason, message = RELEASING, ""
-        elif status.health == HEALTHY and status.held_for and release and release.phase != SUCCEEDED:
+        elif status.health in (HEALTHY, SLEEPING) and status.held_for and release and release.phase != SUCCEEDED:
             reason, message = "ReleaseFailed", f"an earlier spec is running, because of this failure: {release.message}"
-        value, old = str(reason == HEALTHY), status.ready
+        value, old = str(reason in (HEALTHY, FALLING_ASLEEP, SLEEPING)), status.ready
         since = old.last_transition_time if old and old.status == value else now.replace(microsecond=0)
         ready = ApplicationCondition(READY, value, reason, message, self.generation, since)
         return self if ready == old else self.with_status(msgspec.structs.replace(status, conditions=(ready,)))

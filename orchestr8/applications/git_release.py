@@ -18,7 +18,8 @@ from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.errors import BadRequest
 
 T = TypeVar("T", bound=msgspec.Struct)
-DEFAULT_PREVIEWS, PREVIEWS_MAX = 5, 20  # each one is a full copy of the data
+DEFAULT_PREVIEWS, PREVIEWS_MAX = 5, 500  # the source's record lists them all, and must fit in one object
+_PATTERNS_MAX = 20
 _Text = Annotated[str, msgspec.Meta(pattern=r"\A[^\x00]*\Z", max_length=4_096)]
 _SecretId = Annotated[str, msgspec.Meta(pattern=SECRET_ID)]
 _Pattern = Annotated[str, msgspec.Meta(max_length=200)]
@@ -64,7 +65,7 @@ class FollowRequest(
     compose: ComposeOptions | None = None
     no_cache: bool = False
     previews: _Pattern | None = None
-    other_previews: Annotated[tuple[_Pattern, ...], msgspec.Meta(max_length=PREVIEWS_MAX)] = ()
+    other_previews: Annotated[tuple[_Pattern, ...], msgspec.Meta(max_length=_PATTERNS_MAX)] = ()
     max_previews: Annotated[int, msgspec.Meta(ge=1, le=PREVIEWS_MAX)] | None = None
 
     @property

@@ -16,6 +16,7 @@ from orchestr8.api.machinery import quantity
 from orchestr8.api.validation import syntax
 from orchestr8.api.validation.field_errors import FieldErrors
 from orchestr8.api.well_known import ARCHITECTURE_LABEL, FILL_FROM_IMAGE
+from orchestr8.api.workloads.sleep import sleep_seconds
 from orchestr8.applications.dollars import escape_dollars
 from orchestr8.errors import AlreadyExists, Invalid
 
@@ -144,6 +145,7 @@ class DeployOptions(
     rehearse: bool | None = None  # None keeps the earlier choice, as it does for the paths
     rehearse_paths: tuple[str, ...] | None = None
     calls: tuple[str, ...] | None = None  # the neighbours that its copies include; None keeps the earlier ones
+    sleep_after: str | None = None  # None keeps the earlier time, and "" removes it
     is_image_loaded: bool = False  # the cluster has the image, and no registry may have it
     architecture: str = ""  # of an image that runs on only one
     origin: ApplicationOrigin | None = None
@@ -209,6 +211,7 @@ def check_application(app: DeployOptions) -> None:
     if len(calls := app.calls or ()) > CALLS_MAX:
         checks.append(("calls", len(calls), f"must have at most {CALLS_MAX} names"))
     checks += (("calls", each, _call_problem(each)) for each in calls)
+    checks.append(("sleepAfter", app.sleep_after, _sleep_problem(app.sleep_after)))
     if len(ephemeral := app.ephemeral_paths or ()) > _EPHEMERAL_PATHS_MAX:
         checks.append(("ephemeralPaths", len(ephemeral), f"must have at most {_EPHEMERAL_PATHS_MAX} paths"))
     checks += (("ephemeralPaths", each, _path_problem(each)) for each in ephemeral)
@@ -239,6 +242,14 @@ def _limit_problem(amount: str | None, least: str, most: str, example: str) -> s
     parse = quantity.parse
     is_valid = not amount or (quantity.is_valid(amount) and parse(least) <= parse(amount) <= parse(most))
     return "" if is_valid else f"must be between {least} and {most}, such as {example}"
+
+
+def _sleep_problem(text: str | None) -> str:
+    try:
+        sleep_seconds(text or "0")
+    except ValueError as error:
+        return str(error)
+    return ""
 
 
 def _call_problem(call: str) -> str:

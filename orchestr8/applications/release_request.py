@@ -31,7 +31,7 @@ from orchestr8.applications.objects import (
     volume_name,
 )
 from orchestr8.applications.project_request import PendingBuild, ProjectRequest, UpOptions
-from orchestr8.applications.rehearsal_options import record_rehearsal
+from orchestr8.applications.recorded_options import record_options
 from orchestr8.applications.update import CLAIM, change_warnings, desired_objects, main_container
 from orchestr8.applications.variables import variable_warnings
 from orchestr8.errors import BadRequest
@@ -93,6 +93,7 @@ class ReleaseRequest(
             Feature.RELEASE_AGAIN: self.again,
             Feature.EPHEMERAL_PATHS: self.application.ephemeral_paths is not None,
             Feature.RESOURCE_LIMITS: (self.application.memory, self.application.cpu) != (None, None),
+            Feature.SLEEP: self.application.sleep_after is not None,
             Feature.CALLS: self.application.calls is not None,
         }
         return [feature for feature, is_used in uses.items() if is_used]
@@ -137,7 +138,7 @@ def release_objects(request: ReleaseRequest, live: Mapping[str, Document], facts
     objects = desired_objects(request.application, live, request.details.ports if request.details else (), facts)
     deployment, before = deployment_in(objects), live.get("Deployment")
     # These annotations are not part of the template, so changing them restarts nothing.
-    record_rehearsal(deployment, request.application, [deployment])
+    record_options(deployment, request.application, [deployment])
     if request.release_command is not None:
         set_annotation(deployment, RELEASE_COMMAND, request.release_command)
     if request.change_cause or (before and main_container(before)["image"] != main_container(deployment)["image"]):

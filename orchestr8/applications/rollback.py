@@ -13,6 +13,7 @@ from collections.abc import Iterator
 
 from orchestr8.api.well_known import FILL_FROM_IMAGE
 from orchestr8.api.workloads.revision_list import Revision
+from orchestr8.api.workloads.sleep import SLEEP_AFTER
 from orchestr8.applications.boundary import application_of
 from orchestr8.applications.databases.objects import DATABASE_LABEL
 from orchestr8.applications.edited_objects import unmount
@@ -35,7 +36,7 @@ from orchestr8.applications.resource_limits import limits_of, shared_limits
 from orchestr8.applications.update import writable_volumes
 from orchestr8.applications.variables import ENV_FILES, OWN_SECRET, keep_env_files, remembered_env_files
 
-_KEPT_OPTIONS = (RELEASE_COMMAND, DEPLOYED_FROM, REHEARSE, REHEARSE_PATHS, CALLS, EPHEMERAL_PATHS)
+_KEPT_OPTIONS = (RELEASE_COMMAND, DEPLOYED_FROM, REHEARSE, REHEARSE_PATHS, CALLS, EPHEMERAL_PATHS, SLEEP_AFTER)
 DEPLOY_OPTIONS = (*_KEPT_OPTIONS, ENV_FILES)
 
 

@@ -137,6 +137,7 @@ def with_options(spec: ApplicationSpec, request: ReleaseRequest) -> ApplicationS
         rehearse=spec.rehearse if app.rehearse is None else app.rehearse,
         rehearse_paths=spec.rehearse_paths if app.rehearse_paths is None else app.rehearse_paths,
         calls=spec.calls if app.calls is None else app.calls,
+        sleep_after=spec.sleep_after if app.sleep_after is None else app.sleep_after,
         release_command=spec.release_command if request.release_command is None else request.release_command,
     )
     if spec.source.compose:  # its variables are interpolated, and may be secret

@@ -32,7 +32,7 @@ _CHECKED_ITEMS_MAX = 2_000  # checking a longer list or map would block the even
 _FIELDS = {"name": "metadata.name", "image": "spec.source.image", "host": "spec.hosts", "envSecrets": "spec.envFrom"}
 _JSON_NAMES = {each.name: each.encode_name for each in msgspec.structs.fields(ApplicationSpec)}
 _SITE_FIELDS = ("hosts", "redirects")
-_PASTED_FIELDS = (*_SITE_FIELDS, "source", "port", "rehearse", "rehearse_paths", "calls")
+_PASTED_FIELDS = (*_SITE_FIELDS, "source", "port", "rehearse", "rehearse_paths", "calls", "sleep_after")
 _PUSHED_FIELDS = (*_PASTED_FIELDS, "release_command", "previews")
 
 
@@ -80,6 +80,7 @@ def edit_request(
         rehearse=new.rehearse if "rehearse" in changed else None,
         rehearse_paths=new.rehearse_paths if "rehearse_paths" in changed else None,
         calls=new.calls if "calls" in changed else None,
+        sleep_after=new.sleep_after if "sleep_after" in changed else None,
         origin=ApplicationOrigin(repository=parse(new.source.image).name, source=new.source) if has_new_image else None,
         edit=edit,
     )

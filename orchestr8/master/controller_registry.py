@@ -81,7 +81,7 @@ from orchestr8.util.names import NameGenerator
 
 _STATEFUL_SET_KINDS = ("StatefulSet", "Pod", "ControllerRevision", "PersistentVolumeClaim")
 _DAEMON_SET_KINDS = ("DaemonSet", "Pod", "ControllerRevision", "Node")
-_REPLICA_SET_KINDS = ("ReplicaSet", "ReplicationController", "Pod")
+_REPLICA_SET_KINDS = ("ReplicaSet", "ReplicationController", "Pod", "Deployment")
 _SCALABLE_KINDS = ("Deployment", "ReplicaSet", "ReplicationController", "StatefulSet")
 _STORAGE = ("PersistentVolumeClaim", "PersistentVolume", "StorageClass", "Pod", "Node")
 # These controllers watch every pod, so they are skipped in the many clusters that have none of these kinds.
@@ -184,6 +184,7 @@ def controllers(
             "Pod",
             "EndpointSlice",
             "Endpoints",
+            "Deployment",
             "Node",
             pause_seconds=0.1,
             burst=10,

@@ -34,7 +34,9 @@ from orchestr8.master.nodes.host_probes import HostProber
 from orchestr8.master.nodes.service import NodeService
 from orchestr8.master.operations.requested import OperationType, requested_operations
 from orchestr8.master.operations.runner import JobSource, LeaderJob, run_operations
+from orchestr8.master.sleep.controller import SLEEP_CONTROLLER
 from orchestr8.master.sources.leader import run_sources
+from orchestr8.master.state.sleep import has_sleepers
 from orchestr8.master.storage.jobs import STORAGE_JOBS
 from orchestr8.master.trust.keeper import TrustKeeper
 from orchestr8.master.trust.leader import run_rotations
@@ -60,6 +62,14 @@ def _site_check_jobs(deps: ApiDeps) -> Iterable[LeaderJob]:
     return site_check_jobs(deps)
 
 
+def _sleep_jobs(deps: ApiDeps) -> Iterable[LeaderJob]:
+    if not deps.store.view().derived(frozenset({"Deployment"}), has_sleepers):
+        return ()
+    from orchestr8.master.sleep.keeper import sleep_jobs
+
+    return sleep_jobs(deps)
+
+
 JOB_SOURCES = (
     requested_operations(_import_operation_types),
     *STORAGE_JOBS,
@@ -68,6 +78,7 @@ JOB_SOURCES = (
     MAINTENANCE_JOBS,
     JobSource("the edit of an application", _application_jobs, (APPLICATION_KIND,), subjects=(APPLICATION_KIND,)),
     JobSource("the checks of the sites", _site_check_jobs, subjects=(APPLICATION_KIND, STORED_KIND)),
+    JobSource("the sleep of applications", _sleep_jobs, (APPLICATION_KIND,), subjects=(APPLICATION_KIND,)),
 )
 
 
@@ -139,6 +150,7 @@ def leader_tasks(
                 admission.admit_plan,
                 hosts,
                 APPLICATION_CONTROLLER,
+                SLEEP_CONTROLLER,
             )
 
     return lead

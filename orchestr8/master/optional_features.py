@@ -31,6 +31,8 @@ MODULES = (
     "orchestr8.master.operation_types",
     "orchestr8.master.past.route",
     "orchestr8.master.past.site_route",
+    "orchestr8.master.sleep.keeper",
+    "orchestr8.master.sleep.route",
     "orchestr8.master.sources.rendering",
     "orchestr8.master.storage.access.orphaned_locks",
     "orchestr8.master.storage.backups.continuous.jobs",

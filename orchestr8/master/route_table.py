@@ -28,7 +28,7 @@ from orchestr8.master.whatif.route import WhatIf
 
 _FEATURE_ROUTES = (
     *("app-forms", "app-releases", "builds", "clones", "databases", "deploy-plan", "drains", "earlier-data", "edit"),
-    *("exports", "live", "node-restores", "rewind", "site-checks", "volumes", "reach", "why"),
+    *("exports", "live", "node-restores", "rewind", "site-checks", "volumes", "reach", "why", "awake"),
 )
 
 
@@ -40,6 +40,8 @@ def _import_handler(name: str) -> OwnRoute:
             from orchestr8.master.applications.form_route import answer
         case "app-releases":
             from orchestr8.master.applications.route import answer
+        case "awake":
+            from orchestr8.master.sleep.route import answer
         case "builds":
             from orchestr8.master.hosts.builds import answer
         case "clones":

@@ -194,6 +194,9 @@ class FakeHost:
         await trio.lowlevel.checkpoint()
         return []
 
+    async def follow_proxy_uses(self, pod_uid: str, on_use: object) -> None:
+        await trio.sleep_forever()
+
     async def remove_pod(self, pod_uid: str) -> None:
         await self.volumes.unmount(pod_uid)
         self.files = {key: value for key, value in self.files.items() if key[0] != pod_uid}

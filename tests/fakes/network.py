@@ -19,6 +19,7 @@ from orchestr8.worker.network.base import (
     OverlaySpec,
     PodPortRefused,
     ProxyPort,
+    ServiceClient,
 )
 from orchestr8.worker.network.host.problems import HostProblem, RequiredPort
 from orchestr8.worker.network.overlay.desired import refusal
@@ -45,6 +46,7 @@ class FakeNetwork:
         self.problem = ""
         self.paths: tuple[ProbedPath, ...] = ()
         self.ports: tuple[ProxyPort, ...] = ()
+        self.clients: list[ServiceClient] = []
         self.outside = ExternalTraffic()
         self.policies = PodPolicies()
         self.refuses_policies = False
@@ -126,6 +128,10 @@ class FakeNetwork:
             raise PodPortRefused(f"connect to {address or 'localhost'}:{port} inside the pod: connection refused")
         pipe = memory_stream_one_way_pair()
         return trio.StapledStream(*pipe)
+
+    def service_clients(self) -> list[ServiceClient]:
+        clients, self.clients = self.clients, []
+        return clients
 
     async def sync_handover(self, route: HandoverRoute | None) -> None:
         await trio.lowlevel.checkpoint()

@@ -194,6 +194,20 @@ def _saved(fleet: Fleet, application: Application, archived: str) -> Iterator[fl
         application.run(f"delete volumesnapshot/{each}")
 
 
+def let_the_blog_sleep(fleet: Fleet) -> None:
+    """sleep.md: the first request waits for WordPress and MariaDB, and the neighbours notice nothing."""
+    blog = fleet["blog"]
+    with fleet.sparing_others(blog):
+        blog.run("""patch app/blog --type merge -p '{"spec": {"sleepAfter": "5s"}}'""")
+        for kind in blog.kinds:
+            with blog.turn:  # which keeps the client away
+                blog.run("wait app/blog --for=jsonpath={.status.health}=Sleeping --timeout=10m")
+                assert not blog.list_containers()
+            blog.write(kind)
+        blog.run("""patch app/blog --type merge -p '{"spec": {"sleepAfter": null}}'""")
+        blog.run("wait app/blog --for=condition=Ready --timeout=10m")
+
+
 # -- hosts ------------------------------------------------------------------------------------------
 
 
@@ -333,6 +347,7 @@ STEPS: list[tuple[Step, bool]] = [
     (rewind_the_tracker, False),
     (rewind_the_handbook, False),
     (rewind_the_flows, False),
+    (let_the_blog_sleep, False),
     (drain, False),
     (move_the_volumes_and_drain, False),
     (uncordon, False),

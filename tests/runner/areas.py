@@ -103,6 +103,7 @@ AREAS = {
         "cluster/data/test_updates.py fleet",
         unused_by=_WITHOUT_APPLICATIONS,
     ),
+    "sleep": Area("master/sleep", "simulation/combinations cluster/data/test_sleep.py fleet"),
     "operations": Area(
         "master/operations cli/objects/operations applications/*.py manifests/*.py master/status/operation_checks.py",
         "simulation/operations simulation/procedures simulation/combinations integration/cli/applications "

@@ -42,6 +42,7 @@ class Feature(Enum):
     BACKUP_LOCK = "0.4.0", "lock backups"
     REQUEST_LOG = "0.4.0", "log requests"
     SNAPSHOTS_TOGETHER = "0.4.0", "snapshot several volumes at one instant"
+    SLEEP = "0.4.0", "let an application sleep"
     CONTINUOUS_BACKUPS = "0.4.0", "back up a volume after each change"
 
     def __init__(self, since: str, action: str) -> None:

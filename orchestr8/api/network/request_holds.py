@@ -2,7 +2,7 @@
 
 The endpoints controller annotates the Service's EndpointSlices with the time at which the hold began. Nodes only
 compare it, and count the duration on their own clocks. Two more annotations extend the hold to the sites that depend
-on the Service.
+on the Service. Another one marks the Services of an application that may sleep.
 """
 
 from __future__ import annotations
@@ -10,12 +10,14 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from orchestr8.api.network.service import SERVICE_NAME, EndpointSlice
+from orchestr8.api.network.service import SERVICE_NAME, Endpoint, EndpointSlice
 
 HELD_SINCE = "orchestr8.io/requests-held-since"
 SITES_HELD = "orchestr8.io/sites-held"  # "true", or the time by which a pod must be scheduled for the hold to continue
 DEPENDENTS = "orchestr8.io/dependent-services"  # separated by commas; without it, SITES_HELD covers the namespace
-HOLD_MARKS = (HELD_SINCE, SITES_HELD, DEPENDENTS)
+SLEEP = "orchestr8.io/sleep"
+WATCHED, DORMANT = "awake", "asleep"  # its values: nodes report the Service's use, and also hold it without a limit
+HOLD_MARKS = (HELD_SINCE, SITES_HELD, DEPENDENTS, SLEEP)
 HOLDS_SITES = "orchestr8.io/holds-sites"  # on a Service: "true" if every site depends on it, "false" if none does
 HOLD_SECONDS_MAX = 60  # as in hold.lua
 CONFIRM_SECONDS_MAX = 10.0  # how long a pod's stop may wait for the proxies
@@ -42,6 +44,20 @@ def service_name(part: EndpointSlice) -> ServiceName:
 def held_services(slices: Iterable[EndpointSlice]) -> dict[ServiceName, str]:
     """Return the start of the hold of each marked Service."""
     return {service_name(part): since for part in slices if (since := part.metadata.annotations.get(HELD_SINCE))}
+
+
+def sleep_marks(slices: Iterable[EndpointSlice]) -> dict[ServiceName, str]:
+    """Return the value of SLEEP for each marked Service. A leader of 0.3.0 starts the pods, but leaves the mark."""
+    marks: dict[ServiceName, str] = {}
+    for part in (each for each in slices if SLEEP in each.metadata.annotations):
+        is_dormant = part.metadata.annotations[SLEEP] == DORMANT and not any(map(can_serve, part.endpoints))
+        marks[service_name(part)] = DORMANT if is_dormant and marks.get(service_name(part)) != WATCHED else WATCHED
+    return marks
+
+
+def can_serve(endpoint: Endpoint) -> bool:
+    """Unlike ``is_ready``, this is false for a starting pod of a Service that publishes those too."""
+    return bool(endpoint.conditions.serving) and not endpoint.conditions.terminating
 
 
 def dependent_holds(slices: Iterable[EndpointSlice]) -> dict[ServiceName, Hold]:

@@ -16,6 +16,7 @@ from orchestr8.errors import BadRequest
 
 REQUESTS_FILE = "requests"  # in the proxy's volume
 ID_HEADER, CHECK_HEADER = "x-request-id", "x-orchestr8-check"
+WAKES = "-wakes"  # follows the token of an operation's check, which needs an answer even from a sleeping site
 SLOW_MILLISECONDS = 1_000  # slower responses are sampled and stored separately
 REQUESTS_SHOWN_MAX = 10_000
 ID_PATTERN, METHOD_PATTERN, PATH_PATTERN = r"[0-9a-f-]{36}", r"[A-Za-z0-9_-]{1,20}", r"[!-~]{1,200}"

@@ -7,6 +7,7 @@ import datetime as dt
 from orchestr8.api.fields import change, fill
 from orchestr8.api.machinery import selectors
 from orchestr8.api.machinery.columns import AGE, NAME, NONE, TEMPLATE, Cell, Column, age, template_cells
+from orchestr8.api.machinery.conditions import has_condition
 from orchestr8.api.machinery.kind import STATUS, Kind
 from orchestr8.api.pods.defaults import default_template
 from orchestr8.api.validation.field_errors import FieldErrors
@@ -18,6 +19,7 @@ from orchestr8.api.workloads.replicas import (
     ReplicaSet,
     RollingUpdateDeployment,
 )
+from orchestr8.api.workloads.sleep import SLEEPING
 from orchestr8.api.workloads.template_validation import (
     check_amount,
     check_selected_template,
@@ -101,7 +103,9 @@ def _deployment_row(deployment: Deployment, now: dt.datetime) -> list[Cell]:
     status = deployment.status
     return [
         deployment.metadata.name,
-        f"{status.ready_replicas or 0}/{deployment.spec.replicas or 0}",
+        "asleep"
+        if has_condition(deployment, SLEEPING)
+        else f"{status.ready_replicas or 0}/{deployment.spec.replicas or 0}",
         status.updated_replicas or 0,
         status.available_replicas or 0,
         age(deployment.metadata.creation_timestamp, now),

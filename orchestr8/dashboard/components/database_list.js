@@ -60,6 +60,9 @@ export async function databaseList(page, namespace, empty) {
 }
 
 function stateOf({ spec, status: found }) {
+  if (found?.conditions?.some((each) => each.type === "Sleeping" && each.status === "True")) {
+    return status("idle", "Sleeping");
+  }
   if (found?.readyReplicas) return status("ok", "Ready");
   return spec.replicas ? status("warn", "Not ready") : status("idle", "Stopped");
 }

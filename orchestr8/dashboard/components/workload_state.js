@@ -80,6 +80,7 @@ export function workloadState(workload) {
   const state = (tone, word) => ({ tone, word, count: `${available}/${wanted}` });
   const heldBack = spec.updateStrategy?.type === "OnDelete" ? wanted : spec.updateStrategy?.rollingUpdate?.partition;
   if (metadata.deletionTimestamp) return state("busy", "Terminating");
+  if (holds(workload, "Sleeping")) return { tone: "idle", word: "Sleeping", count: `0/${wanted}` };
   if (spec.paused) return state("idle", "Paused");
   if ((status.observedGeneration ?? 0) < metadata.generation) return state("busy", "Rolling out");
   if (conditionOf(workload, "Progressing")?.reason === "ProgressDeadlineExceeded") return state("bad", "Stuck");

@@ -12,18 +12,21 @@ from shlex import quote
 from typing import NamedTuple
 
 from orchestr8.api.application import (
+    CANNOT_WAKE,
     CERTIFICATE_INVALID,
     CLAIM_MISSING,
     DATABASE_MISSING,
     DATABASE_UNAVAILABLE,
     DEGRADED,
     DOWN,
+    FALLING_ASLEEP,
     HEALTHY,
     HIGH_ERROR_RATE,
     NOT_SERVED,
     PODS_UNAVAILABLE,
     RELEASING,
     SITE_DOWN,
+    SLEEPING,
     STARTING,
     STOPPED,
     VOLUME_FULL,
@@ -45,6 +48,7 @@ from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.jobs import Job
 from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.api.workloads.sleep import CANNOT_SLEEP, STOPPING, WAKE_QUEUED, WAKING
 from orchestr8.applications.hosts import ingress_hosts, redirected_hosts
 from orchestr8.master.controllers.workloads.deployment_status import is_complete
 from orchestr8.master.ingress.classic import summaries
@@ -55,11 +59,14 @@ from orchestr8.master.state.lost_databases import recreation_command
 from orchestr8.master.state.node_absence import is_rebooting
 from orchestr8.master.state.object_state import is_active
 from orchestr8.master.state.service_ports import backend_mismatches
+from orchestr8.master.state.sleep import is_asleep, sleep_condition, sleep_reason
 from orchestr8.master.status.problems.cluster import is_past_grace_period, workload_problems
 from orchestr8.master.status.problems.owners import top_owner
 from orchestr8.master.status.problems.pod_remedies import scale_up_remedy
 from orchestr8.master.status.problems.pods import is_crash, last_memory_kill
 from orchestr8.master.volume_rules.matching import node_holding
+from orchestr8.master.volume_rules.volume_backups import awaits_sleep_backup
+from orchestr8.master.volume_rules.waking import find_wake_obstacle
 from orchestr8.problems import Problem, affected_object
 from orchestr8.util.clock import past_time
 
@@ -67,6 +74,7 @@ RECOVERING, AWAITING_CHECK = "Recovering", "AwaitingCheck"  # site_checks.py end
 _CHECK_SECONDS_MAX = 90  # a check that fails is stored sooner
 _START_SECONDS = HOLD_SECONDS_MAX  # for as long as the proxies hold the requests of a pod that is replaced
 _CRASH_SECONDS = 15  # without a readiness probe, a crashing container is ready for a moment after each restart
+_QUEUE_SECONDS = 30  # a wake that has waited this long for memory is about to fail its requests
 _CAUSE_CHARS = 300
 
 
@@ -101,6 +109,10 @@ class HealthJudge:
         counts = [_pod_counts(each) for each in self._members.workloads if not isinstance(each, Job)]
         if counts and not any(wanted for _, wanted in counts):
             return HealthVerdict(STOPPED, STOPPED)
+        main, has_slept = self._members.workloads[0], self._status.reason in (FALLING_ASLEEP, SLEEPING)
+        if is_asleep(main) or (sleep_reason(main) == WAKING and has_slept):
+            faults = (*self._wake_findings(), *self._data_findings(), *self._route_findings())
+            return min(faults, key=lambda each: each.health != DOWN, default=self._asleep())
         pods = list(self._pod_findings())
         if pods and not self._was_unhealthy and (work := self._planned_work()):
             pods = [HealthVerdict(STARTING, "PlannedWork", work)]
@@ -122,7 +134,43 @@ class HealthJudge:
 
     def _healthy(self) -> HealthVerdict:
         kill = last_memory_kill(self._pods)
-        return HealthVerdict(HEALTHY, HEALTHY, kill.description if kill else "")
+        return HealthVerdict(HEALTHY, HEALTHY, kill.description if kill else self._sleep_message(CANNOT_SLEEP))
+
+    def _sleep_message(self, reason: str) -> str:
+        condition = sleep_condition(self._members.workloads[0])
+        return (condition.message or "") if condition and condition.reason == reason else ""
+
+    def _asleep(self) -> HealthVerdict:
+        """The application counts as asleep only once the backups have its last writes."""
+        reason = sleep_reason(self._members.workloads[0])
+        if reason in (WAKE_QUEUED, WAKING):
+            why = self._sleep_message(WAKE_QUEUED)
+            return HealthVerdict(SLEEPING, SLEEPING, f"it is waiting to wake, because {why}" if why else "it is waking")
+        if reason == STOPPING:
+            return HealthVerdict(HEALTHY, FALLING_ASLEEP, "it is falling asleep")
+        for name, volume in self._volumes():
+            if awaits_sleep_backup(self._view, volume):
+                return HealthVerdict(HEALTHY, FALLING_ASLEEP, f"it falls asleep after a backup of claim {name}")
+        return HealthVerdict(SLEEPING, SLEEPING, "the next request wakes it")
+
+    def _wake_findings(self) -> Iterator[HealthVerdict]:
+        workloads, prefix = (
+            [*self._members.workloads, *self._members.databases],
+            "it is asleep and cannot wake, because",
+        )
+        for each in workloads:
+            if isinstance(each, Deployment) and is_asleep(each) and (obstacle := find_wake_obstacle(self._view, each)):
+                name, state = obstacle
+                message = f"{prefix} its volume is on node {name}, which is {state}"
+                if (node := self._view.get(Node, "", name)) and is_rebooting(node, self._now):
+                    yield HealthVerdict(SLEEPING, SLEEPING, f"it can wake after the reboot of node {name}")
+                elif state == "drained":
+                    yield HealthVerdict(DOWN, CANNOT_WAKE, message, f"orchestr8 uncordon {quote(name)}")
+                else:
+                    yield HealthVerdict(DOWN, CANNOT_WAKE, message, "orchestr8 status")
+        condition, why = sleep_condition(workloads[0]), self._sleep_message(WAKE_QUEUED)
+        if condition and why and self._seconds_since(condition.last_update_time) >= _QUEUE_SECONDS:
+            yield HealthVerdict(DOWN, CANNOT_WAKE, f"{prefix} {why}", "orchestr8 top pods -A --sort-by memory")
 
     def _recovery(self) -> HealthVerdict | None:
         """The end of a cause does not prove that the site answers, and the repair may still restart the pods."""

@@ -18,6 +18,7 @@ from orchestr8.api.application import (
     PARTLY_BACKED_UP,
     PODS_UNAVAILABLE,
     RELEASING,
+    SLEEPING,
     STOPPED,
     Application,
     ApplicationSpec,
@@ -42,7 +43,7 @@ from orchestr8.applications.git_release import FollowRequest
 from orchestr8.applications.hosts import redirected_hosts
 from orchestr8.applications.objects import main_container
 from orchestr8.applications.origin import recorded_origin
-from orchestr8.applications.rehearsal_options import recorded_rehearsal
+from orchestr8.applications.recorded_options import recorded_rehearsal, recorded_sleep
 from orchestr8.applications.spec import container_spec, deployed_source, with_branch
 from orchestr8.applications.version_names import version_name
 from orchestr8.compose.objects import ingress_name
@@ -139,6 +140,7 @@ class ObservedApplication(ApplicationMembers):
             spec = replace(spec, source=deployed_source(origin, self.image, self.project))
             rehearse, paths = recorded_rehearsal(workloads)
             spec = replace(spec, rehearse=rehearse, rehearse_paths=paths, calls=recorded_calls(workloads))
+            spec = replace(spec, sleep_after=recorded_sleep(workloads))
         for ingress in (each for each in self.labelled(Ingress) if each.metadata.name == site):
             spec = replace(
                 spec, hosts=served_hosts(ingress), redirects=tuple(redirected_hosts(codec.to_builtins(ingress)))
@@ -240,7 +242,7 @@ class ObservedApplication(ApplicationMembers):
             remedy = f"orchestr8 delete app {quote(self.name)} -n {self.namespace}  # or deploy it again"
             return HealthVerdict(DOWN, PODS_UNAVAILABLE, "its workloads were deleted", remedy)
         verdict = HealthJudge(self, status, self._operations, now).verdict()
-        notes = (verdict.message, note) if verdict.health == HEALTHY else (verdict.message or note,)
+        notes = (verdict.message, note) if verdict.health in (HEALTHY, SLEEPING) else (verdict.message or note,)
         return verdict._replace(message="; ".join(filter(None, notes)))
 
     def _urls(self) -> Iterator[str]:

@@ -10,17 +10,19 @@ import datetime as dt
 import msgspec
 from msgspec.structs import replace
 
-from orchestr8.api.application import DEFINITION, HEALTHY, RELEASING, STOPPED, Application
+from orchestr8.api.application import DEFINITION, HEALTHY, RELEASING, SLEEPING, STOPPED, Application
 from orchestr8.api.meta import ObjectMeta, with_metadata
 from orchestr8.api.network.ingress import Ingress
 from orchestr8.api.operation import SUCCEEDED
 from orchestr8.api.validation import syntax
 from orchestr8.api.well_known import SOURCE_MARK
+from orchestr8.api.workloads.sleep import WAKE_QUEUED
 from orchestr8.applications.names import digest
 from orchestr8.applications.spec import synchronized, with_options
 from orchestr8.master.applications.observed import ObservedApplication
 from orchestr8.master.controllers import Moment
 from orchestr8.master.state.application_members import find_application
+from orchestr8.master.state.sleep import sleep_reason
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Create, Plan, Remove, UpdateStatus
 from orchestr8.store.view import View
@@ -45,7 +47,8 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
     result = reconciled(app, seen, now.wall).with_readiness(now.wall)
     changed = with_metadata(result.obj, generation=app.generation)  # the transaction increments it
     # Pods and their events are not watched, because a change of health starts with the status of a workload.
-    is_settled = result.status.health in (HEALTHY, STOPPED, RELEASING) or not seen.workloads
+    is_settled = result.status.health in (HEALTHY, SLEEPING, STOPPED, RELEASING) or not seen.workloads
+    is_settled &= not any(sleep_reason(each) == WAKE_QUEUED for each in seen.workloads)
     wake_at = seen.at_risk(now.wall).expires_at if is_settled else now.wall + _REVIEW_AFTER
     return Plan(() if changed == app.obj else (UpdateStatus(changed),), wake_at=wake_at)
 

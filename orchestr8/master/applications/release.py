@@ -30,6 +30,7 @@ from orchestr8.master.applications.watch import read_earlier_share, watch_step
 from orchestr8.master.applications.writing import PlanWriter
 from orchestr8.master.operations.requested import OperationRun, is_transient
 from orchestr8.master.operations.writes import propose_steps
+from orchestr8.master.sleep.groups import groups_in
 from orchestr8.master.sources.branches import combined_step
 
 # Unlike a failed build or pull, these reject the request itself, so its options are not worth keeping.
@@ -60,6 +61,9 @@ async def perform_release(run: OperationRun) -> None:
         state.previous, state.created = PreviousVersion([], state.previous.has_served), []
         await release.save()
         raise
+    if session.request.application.sleep_after:
+        own = (each for each in groups_in(session.view, session.namespace) if each.application == session.name)
+        session.warn(*(f"{each.application} cannot sleep: {each.obstacle}" for each in own if each.obstacle))
     watch = watch_step(session, record.with_progress(state))
     await run.succeed(
         replace(state.result, host=sites.host),

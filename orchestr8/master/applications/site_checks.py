@@ -17,11 +17,14 @@ import trio
 from msgspec.structs import replace
 
 from orchestr8.api.application import (
+    CANNOT_WAKE,
     DEGRADED,
     DOWN,
+    FALLING_ASLEEP,
     HEALTHY,
     HIGH_ERROR_RATE,
     RELEASING,
+    SLEEPING,
     STOPPED,
     STORED_KIND,
     SiteFailure,
@@ -110,7 +113,8 @@ def _find_sites(view: View) -> dict[_SiteKey, _Site]:
     for ingress, hosts in view.derived(summaries.KINDS, _hosts_by_ingress):
         namespace = ingress.metadata.namespace
         app = apps.get((namespace, application_of(ingress.metadata.labels)))
-        for number, host in enumerate(hosts):
+        is_asleep = app is not None and app.status.reason in (FALLING_ASLEEP, SLEEPING, CANNOT_WAKE)
+        for number, host in enumerate(() if is_asleep else hosts):
             has_outage, has_tls = (namespace, host) in outages, _has_tls(ingress, host)
             if app is not None and number < _HOSTS_PER_APPLICATION:
                 meta, status = app.obj.metadata, app.status
@@ -242,7 +246,7 @@ class _SiteChecker:
     async def _check_proxy(self, turn: int, proxy: Pod, key: _SiteKey, watch: _Watch) -> None:
         with ErrorBoundary("the check of a proxy", site="/".join(key)):
             started = trio.current_time()
-            result = await check_site(self._deps, proxy, key[1], has_tls=watch.site.has_tls)
+            result = await check_site(self._deps, proxy, key[1], has_tls=watch.site.has_tls, is_routine=True)
             if result != site_check.UNREACHABLE and not site_health.has_answered(result) and watch.can_test_proxies:
                 watch.suspected = turn, started
 
@@ -288,7 +292,7 @@ class _SiteChecker:
 
         async def request(number: int) -> None:
             proxy = proxies[(watch.proxy_turn + number) % len(proxies)]
-            result = await check_site(self._deps, proxy, key[1], has_tls=watch.site.has_tls)
+            result = await check_site(self._deps, proxy, key[1], has_tls=watch.site.has_tls, is_routine=True)
             if result != site_check.UNREACHABLE:
                 results[proxy.spec.node_name or ""] = result
 

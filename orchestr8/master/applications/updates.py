@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from orchestr8.api.application import UPDATE_CAUSE, Application, FollowedImage
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.cluster.upgrade_gate import Feature, describe_missing_upgrade, node_versions
+from orchestr8.api.core.configuration import Secret
 from orchestr8.api.encoding import codec
 from orchestr8.api.images.names import parse, with_short_digest
 from orchestr8.api.operation import RELEASE, ReleaseParameters
@@ -24,7 +25,7 @@ from orchestr8.applications.origin import recorded_origin
 from orchestr8.applications.project_request import ProjectRequest
 from orchestr8.applications.release_request import CHANGE_CAUSE_CHARS, ReleaseRequest, release_target
 from orchestr8.applications.update_labels import update_mode
-from orchestr8.errors import Orchestr8Error
+from orchestr8.errors import Conflict, Orchestr8Error
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.updaters import find_updater
 from orchestr8.master.apiserver.deps import ApiDeps
@@ -32,18 +33,22 @@ from orchestr8.master.applications.observed import ObservedApplication
 from orchestr8.master.applications.pods import find_loaded_image
 from orchestr8.master.operations.route import new_operation, operation_spec
 from orchestr8.master.operations.runner import StartedJob
+from orchestr8.master.policy import pod_admission
+from orchestr8.master.sleep.waking import wake
 from orchestr8.master.state.application_members import find_application
 from orchestr8.master.state.batches import TransactionStep, put, transaction, unchanged
 from orchestr8.master.state.concealment import conceal, reveal
 from orchestr8.master.state.drill_record import is_drill
 from orchestr8.master.state.object_state import is_active, pods_of
+from orchestr8.master.state.sleep import is_asleep
 from orchestr8.master.status.update_waits import impossible_update, update_waits
+from orchestr8.master.volume_rules.pod_volumes import is_pinned
 from orchestr8.rpc.methods.workers import IMAGES_RESOLVE, TagAnswer, TagLookup
 from orchestr8.store.view import View
 from orchestr8.util.clock import to_seconds
 from orchestr8.util.retries import Backoff
 
-_TICK_SECONDS = 30
+_TICK_SECONDS, _RETRY_SECONDS = 30, 1
 _LOOKUP_SECONDS = 100
 _PUBLIC_SECONDS_MIN = 60
 _AFTER_ERRORS = Backoff(60.0, 3_600.0)
@@ -53,13 +58,14 @@ class _UsedTag(NamedTuple):
     """``digests`` are those of the workload's pods and revisions. ``major`` is the pattern for a database's tag.
 
     ``pods`` has a running one for each architecture. ``labels`` has the workload's own ones, which take precedence over
-    those of its image.
+    those of its image. ``template`` is a pod as the workload would create it.
     """
 
     pods: Mapping[str, Pod]
     digests: set[str]
     major: str
     labels: Mapping[str, str]
+    template: Pod
 
 
 def is_from_registry(view: View, container: Container) -> bool:
@@ -75,13 +81,14 @@ def _used_tags(seen: ObservedApplication) -> Iterator[tuple[str, _UsedTag]]:
         names = [each.image for revision in revisions for each in revision.spec.template.spec.containers]
         names += (each.image_id for pod in pods for each in pod.status.container_statuses)
         running = {_architecture(seen.view, each): each for each in reversed(pods) if each.status.phase == "Running"}
+        template = Pod(metadata=workload.metadata, spec=workload.spec.template.spec)
         given = origin.source.image if (origin := recorded_origin(document)) and origin.source else ""
         pinned = {*pinned_images([document]).values(), seen.image if seen.deployment and "@" not in given else ""}
         for each in workload.spec.template.spec.containers:
             tag, _, digest = (each.image or "").partition("@")
             if is_from_registry(seen.view, each) and (not digest or each.image in pinned):
                 digests = {digest, *(name.rpartition("@")[2] for name in names if name)}
-                yield tag, _UsedTag(running, digests, major_tag_pattern(document, tag), own_labels(document))
+                yield tag, _UsedTag(running, digests, major_tag_pattern(document, tag), own_labels(document), template)
 
 
 def _architecture(view: View, pod: Pod) -> str:
@@ -105,6 +112,7 @@ class ImageFollower:
         self._meta = app.obj.metadata
         self._every_seconds = app.updates.every_seconds or 0
         self._answers: dict[str, tuple[float, int, TagAnswer]] = {}  # with their expiry and the failures in a row
+        self._checked: dict[str, str] = {}  # the last digest of each tag for which the application has woken
 
     async def run(self, _: StartedJob) -> None:
         while app := find_application(self._deps.store.view(), self._meta.namespace, self._meta.name):
@@ -113,10 +121,34 @@ class ImageFollower:
             user, updater = self._find_user(app), find_updater(seen.view, app)
             is_paused = is_drill(seen.view) or (user and updater and updater.is_login_expired(self._deps.clock.now()))
             if not (app.has_new_spec or app.status.pending_options or seen.unfinished or is_paused):
-                await self._advance(app, seen, user)
+                if user and seen.workloads and is_asleep(seen.workloads[0]):
+                    if await self._has_update(app, seen):
+                        await wake(self._deps, seen.namespace, seen.workloads[0].metadata.name)
+                        self._checked, self._answers = self._checked | self._newest_digests(), {}
+                        continue
+                elif not await self._advance(app, seen, user):
+                    self._checked = {}
+                    await trio.sleep(_RETRY_SECONDS)  # it may fall asleep before the next tick
+                    continue
             await trio.sleep(min(self._every_seconds, _TICK_SECONDS))
 
-    async def _advance(self, app: Application, seen: ObservedApplication, user: Identity | None) -> None:
+    async def _has_update(self, app: Application, seen: ObservedApplication) -> bool:
+        """Return whether a sleeping application must wake, because only its pods can show whether an update applies."""
+        known, has_update = {each.name: each for each in app.status.images}, False
+        for name, users in _followed_tags(seen).items():
+            image = known.get(name, FollowedImage(name))
+            expiry, failures, answer = self._answers.get(name, (0.0, 0, None))
+            if answer is None or trio.current_time() >= expiry:
+                answer = self._remember(name, await self._look_up_without_pod(name, users[0].template), failures)
+            old = {*image.seen, image.waiting, self._checked.get(name), *(e for each in users for e in each.digests)}
+            has_update |= bool(answer.digests) and (old.isdisjoint(answer.digests) or self._is_due(image))
+        return has_update
+
+    def _newest_digests(self) -> dict[str, str]:
+        return {name: answer.digests[0] for name, (_, _, answer) in self._answers.items() if answer.digests}
+
+    async def _advance(self, app: Application, seen: ObservedApplication, user: Identity | None) -> bool:
+        """Return False if the Application has changed meanwhile, so that nothing was stored."""
         deps = self._deps
         users = _followed_tags(seen)
         tags = {name: each[0] for name, each in users.items()}
@@ -139,9 +171,14 @@ class ImageFollower:
             spec = operation_spec(RELEASE, release_target(request), parameters)
             operation = new_operation(deps, deps.store.view(), user, seen.namespace, spec)
             objects.append(operation.with_status(change_cause=request.change_cause).obj)
-        if objects != [app.obj] and find_application(deps.store.view(), seen.namespace, seen.name) == app:
-            step = TransactionStep(tuple(map(unchanged, objects)), tuple(map(put, objects)))
+        if objects == [app.obj]:
+            return True
+        step = TransactionStep(tuple(map(unchanged, objects)), tuple(map(put, objects)))
+        try:
             await deps.store.propose(transaction(deps.names.uid(), [step]))
+        except Conflict:
+            return False
+        return True
 
     async def _check(self, image: FollowedImage, users: list[_UsedTag], user: Identity | None) -> FollowedImage | None:
         """Return None if the labels of the image that runs exclude it."""
@@ -156,14 +193,13 @@ class ImageFollower:
         expiry, failures, answer = self._answers.get(image.name, (0.0, 0, None))
         if answer is None or trio.current_time() >= expiry or self._is_due(image):  # it may have been withdrawn
             # Each node compares only the image of its own architecture.
-            answers = [await self._look_up(image.name, each) for each in pods]
+            answers = [
+                await self._look_up(each.spec.node_name or "", TagLookup(each.metadata.uid, image.name))
+                for each in pods
+            ]
             used = {digest for each in users for digest in each.digests}
             answer = next((each for each in answers if used.isdisjoint(each.digests)), answers[0])
-            failures = 0 if answer.digests else failures + 1
-            is_private = parse(image.name).registry[-1].isdigit()  # it has an IP address or a port
-            seconds = max(self._every_seconds, 0 if is_private else _PUBLIC_SECONDS_MIN)
-            expiry = trio.current_time() + (_AFTER_ERRORS.after(failures) if failures else seconds)
-            self._answers[image.name] = expiry, failures, answer
+            self._remember(image.name, answer, failures)
         modes = {update_mode({**answer.labels, **each.labels}) for each in users}
         if "ignore" in modes:
             return None
@@ -175,15 +211,32 @@ class ImageFollower:
         newest = with_newest(image, answer.digests, tag.digests, to_seconds(self._deps.clock.now()))
         return replace(newest, is_monitored="monitor" in modes)
 
-    async def _look_up(self, name: str, pod: Pod) -> TagAnswer:
-        node = pod.spec.node_name or ""
-        lookup = TagLookup(pod.metadata.uid, name)
+    def _remember(self, name: str, answer: TagAnswer, earlier_failures: int) -> TagAnswer:
+        failures = 0 if answer.digests else earlier_failures + 1
+        is_private = parse(name).registry[-1].isdigit()  # it has an IP address or a port
+        seconds = max(self._every_seconds, 0 if is_private else _PUBLIC_SECONDS_MIN)
+        expiry = trio.current_time() + (_AFTER_ERRORS.after(failures) if failures else seconds)
+        self._answers[name] = expiry, failures, answer
+        return answer
+
+    async def _look_up_without_pod(self, name: str, template: Pod) -> TagAnswer:
+        """The node gets the pull secrets, so it is one that the pod's selector and volumes would choose."""
+        view = self._deps.store.view()
+        pod = pod_admission.apply_admission(template, view)
+        ready = (each for each in view.list(Node) if each.is_ready)
+        selected = [each for each in ready if pod.spec.node_selector.items() <= each.metadata.labels.items()]
+        nodes = [each for each in selected if is_pinned(view, pod, [each])] or selected
+        secrets = (view.get(Secret, pod.metadata.namespace, each.name or "") for each in pod.spec.image_pull_secrets)
+        lookup = TagLookup("", name, tuple(codec.encode(each) for each in secrets if each is not None))
+        return await self._look_up(next((each.metadata.name for each in nodes), ""), lookup)
+
+    async def _look_up(self, node: str, lookup: TagLookup) -> TagAnswer:
         try:
             with trio.fail_after(_LOOKUP_SECONDS):
                 async with IMAGES_RESOLVE.open_on(self._deps.sessions, node, lookup) as stream:
                     return await stream.receive()
         except (Orchestr8Error, trio.TooSlowError, trio.EndOfChannel):
-            return TagAnswer(name=name, error=f"node {node} does not respond")
+            return TagAnswer(name=lookup.image, error=f"node {node} does not respond")
 
     def _is_due(self, image: FollowedImage) -> bool:
         view, clock = self._deps.store.view(), self._deps.clock

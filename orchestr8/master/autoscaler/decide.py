@@ -30,6 +30,7 @@ from orchestr8.master.autoscaler import adapters
 from orchestr8.master.autoscaler.adapters import AdapterAnswers, AdapterQuery
 from orchestr8.master.autoscaler.metrics import MetricProposal, Tolerance, propose_replicas
 from orchestr8.master.controllers import Moment
+from orchestr8.master.state.sleep import is_asleep
 from orchestr8.rpc.methods.nodes import NodeUsage
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Plan, PlannedEvent, Update, UpdateStatus
@@ -99,10 +100,13 @@ def _reconcile(
     current, min_replicas, max_replicas = target.spec.replicas or 0, spec.min_replicas or 1, spec.max_replicas
     history = history.with_replicas(current, now.monotonic_seconds)
     conditions: _Conditions = {ABLE: _SUCCEEDED_GET_SCALE, LIMITED: _IN_RANGE}
-    if current == 0:
-        message = "scaling is disabled since the replica count of the target is zero"
-        conditions = {ABLE: _SUCCEEDED_GET_SCALE, ACTIVE: ("False", "ScalingDisabled", message)}
-        return _plan(autoscaler, target, 0, conditions, (), now), history
+    if current == 0 or is_asleep(target):
+        why = "the target is asleep" if current else "the replica count of the target is zero"
+        conditions = {
+            ABLE: _SUCCEEDED_GET_SCALE,
+            ACTIVE: ("False", "ScalingDisabled", f"scaling is disabled since {why}"),
+        }
+        return _plan(autoscaler, target, current, conditions, (), now), history
     if not min_replicas <= current <= max_replicas:
         side, desired = (
             ("above Spec.MaxReplicas", max_replicas)

@@ -33,6 +33,7 @@ from orchestr8.master.state.application_members import find_application, used_da
 from orchestr8.master.state.lost_databases import recreation_command
 from orchestr8.master.state.object_state import is_active
 from orchestr8.master.state.service_ports import port_mismatch
+from orchestr8.master.state.sleep import is_asleep, sleep_condition
 from orchestr8.master.status.problems.applications import is_health_problem
 from orchestr8.master.status.problems.cluster import workload_problems
 from orchestr8.master.status.problems.failed_writes import WRITE_FAILURE_REASONS, failed_writes
@@ -80,7 +81,8 @@ def explain_application(
     found = _Findings(subjects={_subject(obj)}, stopped=stopped)
     updates: dict[str, str] = {}
     if members is not None and (app := find_application(view, obj.metadata.namespace, obj.metadata.name)):
-        reason = f": {app.status.message}" if app.status.health in (DOWN, DEGRADED, STARTING) else ""
+        is_explained = app.status.health in (DOWN, DEGRADED, STARTING) or any(map(sleep_condition, members))
+        reason = f": {app.status.message}" if is_explained and app.status.message else ""
         found.lines.append(f"Application {obj.metadata.name} is {app.status.health.lower() or 'new'}{reason}.")
         for image in (each for each in app.status.images if each.waiting and app.updates.every_seconds):
             updates[image.name] = _describe_update(view, app, image, now)
@@ -198,6 +200,8 @@ def _inspect_workload(view: View, workload: Any, found: _Findings) -> None:
         state = f"has {sum(pod.is_ready for pod in pods)} of {wanted} pods ready"
         if subject in found.stopped:
             state = "is stopped for a release"
+        elif is_asleep(workload):
+            state = "is asleep"
         elif not wanted:
             state = "matches no node" if isinstance(workload, DaemonSet) else "is scaled to 0 replicas"
         paused = ", and its rollout is paused" if getattr(workload.spec, "paused", False) else ""

@@ -20,8 +20,10 @@ from orchestr8.api.well_known import POD_TEMPLATE_HASH
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.jobs import Job
 from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.api.workloads.sleep import ASLEEP, WAKING
 from orchestr8.api.workloads.stateful import StatefulSet
 from orchestr8.master.history.entry import DELETED, HistoryEntry
+from orchestr8.master.state.sleep import is_asleep, sleep_reason
 from orchestr8.store.command import Key
 from orchestr8.store.view import Change
 
@@ -171,11 +173,15 @@ def _is_condition_healthy(condition: str, status: str) -> bool:
 
 
 def _health_facts(old: Workload, new: Workload) -> Iterator[_Fact]:
+    if is_asleep(new) and not is_asleep(old):
+        yield _Fact(ASLEEP, "stopped, because the application was idle")
     if is_healthy(old) == is_healthy(new):
         return
     desired, _, available, _ = _counts(new)
     if is_healthy(new):
         yield _Fact(HEALTHY, f"{available} of {desired} pods are up to date and available")
+    elif sleep_reason(new) == WAKING:
+        yield _Fact(PROGRESSING, "waking up")
     elif old.metadata.generation != new.metadata.generation or _counts(old)[0] != desired:
         yield _Fact(PROGRESSING, f"{desired} pods desired")
     else:

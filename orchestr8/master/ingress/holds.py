@@ -9,12 +9,13 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 
 import trio
+from msgspec.structs import replace
 
 from orchestr8.api.network.request_holds import HOLD_SECONDS_MAX
 from orchestr8.applications.boundary import Scope
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.apiserver.deps import ApiDeps
-from orchestr8.master.nodes.request_holds import send_hold, wait_until_quiet
+from orchestr8.master.nodes.request_holds import confirm_unused, send_hold, wait_until_quiet
 from orchestr8.master.state.site_dependencies import services_depending_on
 from orchestr8.master.state.sites import site_services
 from orchestr8.rpc.methods.workers import HoldParams
@@ -36,6 +37,16 @@ def holding_sites(
 
 def holding_namespace(deps: ApiDeps, namespace: str, holder: str) -> AbstractAsyncContextManager[None]:
     return _holding(deps, namespace, holder, lambda view: site_services(view, namespace))
+
+
+@asynccontextmanager
+async def holding_if_unused(
+    deps: ApiDeps, namespace: str, services: tuple[str, ...], holder: str
+) -> AsyncIterator[bool]:
+    """Hold the Services during a short block, which learns whether no request is in flight. This waits for none."""
+    lease = HoldParams(namespace=namespace, services=services, holder=holder, seconds=LEASE_SECONDS)
+    yield await confirm_unused(deps.sessions, deps.store.view(), lease)
+    await send_hold(deps.sessions, deps.store.view(), replace(lease, seconds=0))
 
 
 @asynccontextmanager

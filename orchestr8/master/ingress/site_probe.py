@@ -16,7 +16,7 @@ import trio
 
 from orchestr8.api.cluster.ingress_settings import HTTP_PORT, HTTPS_PORT
 from orchestr8.api.cluster.node import Node
-from orchestr8.api.network.request_log import CHECK_HEADER
+from orchestr8.api.network.request_log import CHECK_HEADER, WAKES
 from orchestr8.api.pods.pod import Pod
 from orchestr8.applications import site_check, site_health
 from orchestr8.applications.site_check import ProxyResult
@@ -73,13 +73,15 @@ async def request_site(
     return site_check.NO_RESPONSE if result == site_check.CLOSED else result
 
 
-async def check_site(deps: FeatureDeps, proxy: Pod, host: str, *, has_tls: bool) -> ProxyResult:
-    """Request a site as a browser would, except that any issuer is accepted."""
+async def check_site(
+    deps: FeatureDeps, proxy: Pod, host: str, *, has_tls: bool, is_routine: bool = False
+) -> ProxyResult:
+    """Request a site as a browser would, except that any issuer is accepted. A routine check wakes no application."""
     settings = cluster_settings(deps.store.view()).spec.ingress
     scheme, port = ("https", settings.https_port) if has_tls else ("http", settings.http_port)
     address = f"{scheme}://{host}" + ("" if port in (None, _DEFAULT_PORTS[scheme]) else f":{port}")
     verify = partial(_certificate_problem, host, deps.clock.now())
-    return await _request(deps, proxy, address, verify, site_health.TIMEOUT_SECONDS)
+    return await _request(deps, proxy, address, verify, site_health.TIMEOUT_SECONDS, is_routine=is_routine)
 
 
 def serving_proxies(view: View) -> list[Pod]:
@@ -109,7 +111,13 @@ def _read_certificate(der: bytes) -> tuple[tuple[str, ...], dt.datetime, dt.date
 
 
 async def _request(
-    deps: FeatureDeps, proxy: Pod, address: str, verify: Callable[[bytes], str], timeout_seconds: float
+    deps: FeatureDeps,
+    proxy: Pod,
+    address: str,
+    verify: Callable[[bytes], str],
+    timeout_seconds: float,
+    *,
+    is_routine: bool = False,
 ) -> ProxyResult:
     """``verify`` returns the problem of the proxy's certificate, or ""."""
     url = urlsplit(address)
@@ -127,7 +135,7 @@ async def _request(
                     if problem := verify(await stream.handshake()):
                         return problem
                 on_timeout, on_close = site_check.NO_RESPONSE, site_check.CLOSED
-                await stream.send_all(_request_head(deps.store.view(), url.netloc))
+                await stream.send_all(_request_head(deps.store.view(), url.netloc, is_routine))
                 while len(response) < _STATUS_BYTES and (data := await stream.receive_some()):
                     response += data
     except trio.TooSlowError:
@@ -142,10 +150,10 @@ async def _request(
     return int(match[1]) if (match := _STATUS_LINE.match(response)) else on_close
 
 
-def _request_head(view: View, host: str) -> bytes:
+def _request_head(view: View, host: str, is_routine: bool) -> bytes:
     """The token tells the proxy that this is no visitor. The proxy removes it, so applications see the user agent."""
     token = view.derived(frozenset({"Secret"}), check_token)
-    headers = f"Host: {host}\r\nUser-Agent: orchestr8\r\n{CHECK_HEADER}: {token}\r\n"
+    headers = f"Host: {host}\r\nUser-Agent: orchestr8\r\n{CHECK_HEADER}: {token}{'' if is_routine else WAKES}\r\n"
     return f"GET / HTTP/1.1\r\n{headers}\r\n".encode()
 
 

@@ -56,6 +56,23 @@ async def wait_until_quiet(sessions: StreamOpener, view: View, params: HoldParam
                 nursery.start_soon(wait_for, node)
 
 
+async def confirm_unused(sessions: StreamOpener, view: View, params: HoldParams) -> bool:
+    """Return whether every proxy now holds the Services' new requests, and has none in flight."""
+    unconfirmed = proxy_nodes(view)
+
+    async def ask(node: str) -> None:
+        while (state := await _call(sessions, node, params)) is not None and not state.is_in_force:  # noqa: ASYNC110
+            await trio.sleep(_POLL_SECONDS)
+        if state is not None and not state.in_flight:
+            unconfirmed.discard(node)
+
+    with trio.move_on_after(_CALL_SECONDS):
+        async with trio.open_nursery() as nursery:
+            for node in sorted(unconfirmed):
+                nursery.start_soon(ask, node)
+    return not unconfirmed
+
+
 async def _call(sessions: StreamOpener, node: str, params: HoldParams) -> HoldState | None:
     """Return None if the node is unreachable, or runs a release that cannot hold requests."""
     with trio.move_on_after(_CALL_SECONDS), contextlib.suppress(Orchestr8Error, trio.EndOfChannel):

@@ -25,6 +25,7 @@ from orchestr8.api.cluster.drain import DRAIN
 from orchestr8.api.operation import (
     BUILD_LOG,
     CANCELLED,
+    CHANGES,
     FAILED,
     NOTE,
     PENDING,
@@ -71,6 +72,7 @@ from orchestr8.master.operations.turns import TurnLimit
 from orchestr8.master.operations.writes import emit_event, propose_steps
 from orchestr8.master.state.batches import TransactionStep
 from orchestr8.master.state.object_state import pods_of
+from orchestr8.master.state.sleep import awaits_first_pod
 from orchestr8.pki.certificates import ADMINS
 from orchestr8.store.plan import PlannedEvent
 from orchestr8.store.view import View
@@ -87,6 +89,7 @@ _RETRIES, _RETRIES_ONCE_COMMITTED = 6, 9  # about a minute, and two and a half m
 _START_WITHIN = dt.timedelta(hours=1)
 _IN_CLUSTER, _IN_NAMESPACE = TurnLimit("operations", 64), 4
 _SCHEDULE_SECONDS, _READY_SECONDS = 10.0, 120.0
+_WAKE_SECONDS = 600.0  # a change of many previews wakes them a few at a time
 _TASK = "an operation"
 _UNDO_USER = Identity("system:operation-undo", (ADMINS, "system:authenticated"))
 
@@ -315,7 +318,28 @@ async def _wait_to_begin(run: OperationRun, kind: OperationType) -> None:
     failed = {each.obj.metadata.uid for each in releases if each.status.phase in (FAILED, CANCELLED)}
     has_waited, uses = not failed.issuperset(run.awaited_uids), kind.declare(view, run.operation)
     awaited = [each.name for each in uses if each.kind == "Deployment" and (has_waited or each.must_be_ready)]
+    deployments = [each for each in uses if each.kind == "Deployment"]
+    if await _wait_until_woken(run, [each.name for each in deployments if each.access == CHANGES]):
+        awaited = [each.name for each in deployments]
     await wait_for_starting(run, awaited)
+
+
+async def _wait_until_woken(run: OperationRun, deployments: Collection[str]) -> bool:
+    """Return whether one of the Deployments was asleep. The operation's declaration wakes it (sleep/controller.py)."""
+    namespace = run.operation.namespace
+
+    def find_sleeper() -> str:
+        view = run.deps.store.view()
+        return next((each for each in deployments if awaits_first_pod(view, view.get(Deployment, namespace, each))), "")
+
+    was_asleep, deadline = bool(find_sleeper()), trio.current_time() + _WAKE_SECONDS
+    while name := find_sleeper():
+        if trio.current_time() >= deadline:
+            raise Conflict(f"deployment/{name} did not wake: see `orchestr8 get apps -o wide -n {namespace}`")
+        run.check_cancelled()
+        run.progress.step(f"waking deployment/{name}")
+        await trio.sleep(POLL_SECONDS)
+    return was_asleep
 
 
 async def wait_for_starting(run: OperationRun, deployments: Collection[str]) -> None:

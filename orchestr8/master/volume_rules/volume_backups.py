@@ -21,6 +21,7 @@ from orchestr8.api.storage.backup_status import (
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.layout import supports_backups
 from orchestr8.api.storage.volume import PersistentVolume
+from orchestr8.master.state.sleep import asleep_since
 from orchestr8.master.volume_rules.backup_target import BackupTarget, read_outage, read_target
 from orchestr8.master.volume_rules.exposure import has_idle_archive, is_continuous, saved_until
 from orchestr8.store.view import View
@@ -127,6 +128,8 @@ def next_backup_at(
     if last is not None and base_due_at is not None and last.at < base_due_at <= now:
         return base_due_at
     is_watched = is_continuous(view, volume, claim)
+    if not (last and is_watched) and (stopped_at := unsaved_stop(view, claim, status_in(target, volume))):
+        return stopped_at
     if last is not None and (is_watched or has_idle_archive(status_in(target, volume), claim)):
         # This becomes due only if changes stay unsaved for a reason that no volume records.
         until = saved_until(view, volume, claim, status_in(target, volume), now)
@@ -141,6 +144,20 @@ def next_backup_at(
     # By default each volume has its own time of day, which spreads the load on the nodes and the target.
     offset = dt.timedelta(seconds=zlib.crc32(volume.metadata.uid.encode())) % _DAY
     return due or since + _DAY - (since - LONG_AGO - offset) % _DAY
+
+
+def awaits_sleep_backup(view: View, volume: PersistentVolume) -> bool:
+    claim, target = claim_of(view, volume), read_target(view)
+    return bool(claim and target and unsaved_stop(view, claim, status_in(target, volume)))
+
+
+def unsaved_stop(view: View, claim: PersistentVolumeClaim, status: VolumeBackupStatus) -> dt.datetime | None:
+    """Return when the claim's application fell asleep, unless a backup has begun since. That makes one due."""
+    if is_opted_out(claim.metadata.annotations):
+        return None
+    stopped_at = asleep_since(view, claim.metadata.namespace, claim.metadata.name)
+    saved = (each.at for each in (status.last, status.watch) if each is not None)
+    return stopped_at if stopped_at and all(each < stopped_at for each in saved) else None
 
 
 def _has_ready_pod(view: View, claim: PersistentVolumeClaim) -> bool:

@@ -127,6 +127,17 @@ class HoldState(msgspec.Struct, frozen=True, kw_only=True):
     in_flight: int = 0
 
 
+class ServiceUse(msgspec.Struct, frozen=True, array_like=True):
+    """A request or connection to ``service``, from a pod of the namespace's ``deployment`` if that is known.
+
+    Without a Service, a command such as `exec` is using a pod of that Deployment.
+    """
+
+    namespace: str
+    service: str = ""
+    deployment: str = ""
+
+
 class RulesParams(msgspec.Struct, frozen=True):
     revision: int  # of the assignments whose Service rules are awaited
 
@@ -171,6 +182,8 @@ IMAGE_BUILD = RpcStream[BuildParams, None, BuildEvent]("image.build", MASTERS)
 HOST_PING = RpcStream[PingParams, None, PingAnswer]("host.ping", MASTERS)
 HOST_CONTROL = RpcStream[HostAction, None, Empty]("host.control", MASTERS)
 PROXY_HOLD = RpcStream[HoldParams, None, HoldState]("proxy.hold", MASTERS)
+SERVICE_USES = RpcStream[Empty, None, list[ServiceUse]]("services.uses", MASTERS)
+SPARE_MEMORY = RpcStream[Empty, None, int]("memory.spare", MASTERS)  # the bytes that pods can take without an eviction
 RULES_LOADED = RpcStream[RulesParams, None, int]("rules.loaded", MASTERS)  # responds with the loaded revision
 PKI_TRUST = RpcStream[TrustParams, None, str]("pki.trust", MASTERS)  # responds with the pending work, or ""
 PKI_CERTIFICATE = RpcStream[Empty, None, PeerCertificate | Empty]("pki.certificate", MASTERS)
@@ -179,6 +192,7 @@ PKI_CERTIFICATE = RpcStream[Empty, None, PeerCertificate | Empty]("pki.certifica
 class TagLookup(msgspec.Struct, frozen=True):
     pod_uid: str  # whose pull secrets apply
     image: str
+    pull_secrets: tuple[bytes, ...] | None = None  # the encoded Secrets of a sleeping application, which has no pod
 
 
 class TagAnswer(NewestImage, frozen=True, kw_only=True):

@@ -265,7 +265,9 @@ class _Agent:
         context, tasks = core.context, core.tasks
         host, assignments = context.host, context.assignments
         api_tasks, wait_for_adoption = TasksByApiUid(tasks, assignments), self._pods.wait_for_adoption
-        service = pod_stream_service(context.runtime, pod_network, api_tasks, context.clock, wait_for_adoption)
+        service = pod_stream_service(
+            context.runtime, pod_network, api_tasks, context.clock, wait_for_adoption, node.service_uses.session
+        )
         service.include(anonymous_volume_service(context.runtime, api_tasks, wait_for_adoption))
         replacer = VolumeReplacer(host.volumes, assignments, context.settings.node_name)
         service.include(VolumeTransferService(host.volumes, replacer).service)
@@ -290,6 +292,7 @@ class _Agent:
             service.include(each)
         service.include(node.traffic.service)
         service.include(node.requests.service)
+        service.include(node.service_uses.service)
         service.include(node.newest_images.service)
         return service
 

@@ -40,6 +40,7 @@ from orchestr8.worker.agent.node.read_only_volumes import ReadOnlyVolumes
 from orchestr8.worker.agent.node.request_holds import RequestHolds
 from orchestr8.worker.agent.node.request_log import RequestLog
 from orchestr8.worker.agent.node.runtime_health import RuntimeHealth
+from orchestr8.worker.agent.node.service_uses import ServiceUses
 from orchestr8.worker.agent.node.services import NodeServices
 from orchestr8.worker.agent.node.space_policy import SpaceLimiter
 from orchestr8.worker.agent.node.static_pods import StaticPods
@@ -259,6 +260,7 @@ class NodeComponents:
         self.history = UsageHistory(host, clock, assignments)
         self.claim_meter = ClaimMeter(host.volumes, assignments, self.history.set_claim_bytes)
         self.traffic = TrafficHistory(host, clock, assignments)
+        self.service_uses = ServiceUses(host, networking.pod_network, assignments, self.eviction.spare_memory)
         self.requests = RequestLog(host, clock, assignments)
         self.usage = UsageReporter(
             host, runtime, context.outbox, clock, lambda uid: assignments().api_uid(uid), self.history

@@ -52,6 +52,8 @@ class ProxyPort(msgspec.Struct, frozen=True, kw_only=True):
       keeps its source address. ``internal_local_only``: the same for the cluster IP.
     - ``host_addresses_only``: external addresses apply only while this host has them.
     - ``pod_uid``: the pod, for a hostPort. The node itself also reaches that port at ``loopback_ip``, if set.
+    - ``sleep``: the mark of a Service that may sleep. Its clients are recorded, and while it is asleep, their packets
+      are dropped, so that they try again.
     """
 
     name: str
@@ -72,6 +74,15 @@ class ProxyPort(msgspec.Struct, frozen=True, kw_only=True):
     host_addresses_only: bool = False
     pod_uid: str = ""
     loopback_ip: str = ""
+    sleep: str = ""
+
+
+class ServiceClient(msgspec.Struct, frozen=True):
+    """An ``address`` that has just sent packets to ``cluster_ip``. It ``is_waiting`` if that Service is asleep."""
+
+    address: str
+    cluster_ip: str
+    is_waiting: bool
 
 
 class HandoverRoute(msgspec.Struct, frozen=True, kw_only=True):
@@ -279,6 +290,10 @@ class PodNetwork(Protocol):
         Calls in quick succession are coalesced: each returns once its ports, or newer ones, are in effect. Calling this
         again with the same ports undoes external changes.
         """
+        ...
+
+    def service_clients(self) -> list[ServiceClient]:
+        """Return the recent clients of the Services that may sleep. The host itself counts only if it is waiting."""
         ...
 
     async def sync_handover(self, route: HandoverRoute | None) -> None:

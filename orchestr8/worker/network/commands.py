@@ -1,16 +1,13 @@
 """Runs ``ip``, ``nft``, ``conntrack`` and other network tools. No other module in this package starts processes.
 
 nft rules are listed only when another program may have changed them. To detect that, this module reads the host's
-ruleset generation over netlink (about 30 microseconds) and subtracts this process's own changes. Source:
-linux/netfilter/nf_tables.h, NFT_MSG_GETGEN and NFTA_GEN_ID.
+ruleset generation (about 30 microseconds) and subtracts this process's own changes.
 """
 
 from __future__ import annotations
 
 import json
 import shlex
-import socket
-import struct
 from typing import Any
 
 import trio
@@ -21,6 +18,7 @@ from orchestr8.util.async_programs import run_program
 from orchestr8.util.programs import ProgramFailed
 from orchestr8.util.wakeup import next_tick
 from orchestr8.worker.network.base import NetworkFailed
+from orchestr8.worker.network.netfilter import ruleset_generation
 from orchestr8.worker.network.routing_changes import RoutingChanges
 
 MAX_CONCURRENT_COMMANDS = 4  # a command takes a few ms of CPU; more would only contend for the kernel's lock
@@ -113,37 +111,3 @@ def parse_ip_json(text: str) -> list[dict[str, Any]]:
     """Parse the output of ``ip -j``, which prints nothing, or empty objects, for filtered entries."""
     objects: list[dict[str, Any]] = [entry for entry in json.loads(text or "[]") if entry]
     return objects
-
-
-_NETLINK_NETFILTER = 12
-_GETGEN = (10 << 8) | 16  # NFNL_SUBSYS_NFTABLES, NFT_MSG_GETGEN
-_NEWGEN = (10 << 8) | 15
-_REQUEST = 1
-_GEN_ID = 1
-_HEADER, _FAMILY, _ATTRIBUTE = struct.Struct("=IHHII"), struct.Struct("=BBH"), struct.Struct("=HH")
-
-
-def ruleset_generation() -> int | None:
-    """Return the host's ruleset generation, or None if the kernel does not report it."""
-    message = _HEADER.pack(_HEADER.size + _FAMILY.size, _GETGEN, _REQUEST, 1, 0) + _FAMILY.pack(0, 0, 0)
-    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_NETFILTER) as netlink:
-        netlink.bind((0, 0))
-        netlink.settimeout(1)
-        netlink.send(message)
-        try:
-            return parse_generation(netlink.recv(4096))
-        except TimeoutError:
-            return None
-
-
-def parse_generation(response: bytes) -> int | None:
-    """Return the generation in a netlink response, or None if it contains none."""
-    if len(response) < _HEADER.size or _HEADER.unpack_from(response)[1] != _NEWGEN:
-        return None
-    offset = _HEADER.size + _FAMILY.size
-    while offset + _ATTRIBUTE.size <= len(response):
-        length, kind = _ATTRIBUTE.unpack_from(response, offset)
-        if kind == _GEN_ID and length == 8:
-            return int.from_bytes(response[offset + 4 : offset + 8], "big")
-        offset += max(_ATTRIBUTE.size, (length + 3) & ~3)
-    return None

@@ -19,6 +19,7 @@ from orchestr8.worker.network.base import (
     OverlayReport,
     OverlaySpec,
     ProxyPort,
+    ServiceClient,
 )
 from orchestr8.worker.network.commands import CommandRunner
 from orchestr8.worker.network.host.checker import HostChecker, NodeAddressing
@@ -105,6 +106,9 @@ class KernelNetwork:
             raise NetworkFailed("sync_services before open: the node's address is not known yet")
         self._ports = ports
         await self._load()
+
+    def service_clients(self) -> list[ServiceClient]:
+        return self._services.clients()
 
     async def sync_handover(self, route: HandoverRoute | None) -> None:
         await self._commands.nft(handover.handover_script(route))

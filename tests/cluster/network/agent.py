@@ -9,6 +9,7 @@ the node can reach the masters.
 
 from __future__ import annotations
 
+import inspect
 import sys
 from pathlib import Path
 from typing import Any
@@ -54,7 +55,8 @@ async def _execute(network: KernelNetwork, outside: ExternalTraffic) -> None:
             _answer(["ok", None])
             continue
         try:
-            answer = ["ok", await getattr(network, verb)(*arguments)]
+            result = getattr(network, verb)(*arguments)
+            answer = ["ok", await result if inspect.isawaitable(result) else result]
         except NetworkFailed as error:
             answer = ["failed", error.message]
         _answer(answer)

@@ -42,6 +42,24 @@ def test_node_port_works_and_local_policy_preserves_the_source_ip(dual: Nodes) -
     assert dual.ask_from_outside(NODES_V6["w1"], 30080, count=2) == ["a fd00:77::1"] * 2
 
 
+def test_the_clients_of_a_service_that_may_sleep_are_recorded(dual: Nodes) -> None:
+    def client(name: str, *, is_waiting: bool) -> dict[str, Any]:
+        return {"address": PODS_V6[name], "cluster_ip": WEB, "is_waiting": is_waiting}
+
+    serve(dual, "c", sleep="awake")
+    assert names(dual.w1.ask(WEB, 80)) == {"c"} and dual.w1.service_clients() == [], "the proxy counts its own"
+    with dual.a.continuous_requests(WEB, 80):
+        until("a is seen", dual.w1.service_clients, holds=[client("a", is_waiting=False)].__eq__)
+    serve(dual, "c", sleep="asleep")
+    with dual.b.continuous_requests(WEB, 80) as answers:
+        until("b is waiting", dual.w1.service_clients, holds=[client("b", is_waiting=True)].__eq__)
+        serve(dual, "c", sleep="awake")
+        until("b is served", dual.w1.service_clients, holds=[client("b", is_waiting=False)].__eq__)
+    assert set(answers.failed) <= {"no answer"}, "a waiting client is never refused"
+    serve(dual, "c")
+    assert dual.w1.service_clients() == []
+
+
 def test_session_affinity_keeps_the_backend(dual: Nodes) -> None:
     serve(dual, "a", "c", "d", affinity_seconds=600)
     assert len(names(dual.b.ask(WEB, 80, count=10))) == 1

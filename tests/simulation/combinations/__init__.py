@@ -1,11 +1,12 @@
 """A search for actions that fail together.
 
 A seed generates a *scenario*: about six overlapping actions, such as deploys, pushes, edits of an Application, moves,
-drains, previews, ways back and cancellations. A quarter of the scenarios also kill the leader, cut a worker's power or
-restore a lost host, and a tenth have a load balancer's delays. Meanwhile, a client writes to three sites in one
-namespace. The shop and the wiki share a database, and the blog (`blog=yes`) has its own. The shop and the blog also
-have volumes. About a third of the shops and wikis are Compose projects with a worker, which migrate with a Job
-(`shop=job`) or a release command (`shop=command`).
+drains, previews, sleep, ways back and cancellations. A quarter of the scenarios also kill the leader, cut a worker's
+power or restore a lost host, and a tenth have a load balancer's delays.
+
+Meanwhile, a client writes to three sites in one namespace. The shop and the wiki share a database, and the blog
+(`blog=yes`) has its own. The shop and the blog also have volumes. About a third of the shops and wikis are Compose
+projects with a worker, which migrate with a Job (`shop=job`) or a release command (`shop=command`).
 
     make simulate LEVEL=combinations SEEDS=200                              # about 5 CPU seconds for each seed
     .venv/bin/python -m tests.simulation.combinations 17 --shrink           # shorten a failing seed
@@ -60,4 +61,5 @@ from tests.simulation.combinations import (  # noqa: F401 - actions
     previews,
     resource_limits,
     rewinds,
+    sleep,
 )

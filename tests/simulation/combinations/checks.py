@@ -33,6 +33,8 @@ async def check_end(owner: Owner) -> None:
     """Check the cluster after the last command has returned."""
     await owner.wait_until(lambda: not owner.unfinished(), _RECOVERY_SECONDS)
     owner.neighbours.check()
+    for site in owner.sites:
+        site.quiet_until = site.rests_until = 0.0
     if broken := [each for each in owner.live_sites() if _is_broken_by_owner(owner, each)]:
         await _check_status(owner, down=broken)
         await _migrate_again(owner, broken)

@@ -6,7 +6,7 @@ import math
 
 import trio
 
-from orchestr8.api.application import DOWN, HEALTHY
+from orchestr8.api.application import DOWN, HEALTHY, SLEEPING
 from orchestr8.master.state.application_members import find_application
 from tests.simulation.combinations.actions import APPS, action
 from tests.simulation.combinations.owner import Owner
@@ -31,9 +31,9 @@ async def watch_health(owner: Owner) -> None:
         for site in owner.live_sites():
             if (app := find_application(owner.cluster.view, site.namespace, site.app)) is None or not site.requests:
                 continue
-            health, watched = app.status.health, now - max(led_since, site.requests[0].sent_at)
+            health, watched = app.status.health, now - max(led_since, site.requests[0].sent_at, site.rested_at)
             is_known = watched > BREAK_SECONDS and now - worked_at > _CONFIRM_SECONDS
-            if health == HEALTHY and is_known and not _has_answered_since(site, now - BREAK_SECONDS):
+            if health in (HEALTHY, SLEEPING) and is_known and not _has_answered_since(site, now - BREAK_SECONDS):
                 owner.report("untrue status: Healthy, but the site fails", site.host)
             quiet = min(watched, now - owner.proxies.failed_at.get(site.host, -math.inf))
             if health == DOWN and quiet > REPAIR_SECONDS and not _has_failed_since(site, now - REPAIR_SECONDS):

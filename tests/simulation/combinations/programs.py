@@ -15,10 +15,12 @@ from pathlib import Path
 
 import trio
 
+from orchestr8.api.network.request_holds import DORMANT
 from orchestr8.applications import c_library
 from orchestr8.applications.databases import upgrade
 from orchestr8.applications.databases.objects import CONTAINER
 from orchestr8.worker.agent.host.base import HttpRequest, ProbeFailed
+from orchestr8.worker.network.base import ServiceClient
 from orchestr8.worker.runtime.base import LABEL_POD_NAMESPACE, ContainerSpec, Sandbox
 from tests.fakes.processes import Process
 from tests.simulation.cluster.world import SimWorker, World
@@ -155,10 +157,16 @@ class Programs:
             raise ProbeFailed(f"dial tcp {request.host}:{request.port}: connection refused")
         return 200
 
-    def _connect_to_database(self, client: Program) -> Program | None:
-        service = f"{client.namespace}/{database_of(client.version.app)}/"
-        ports = (each for each in client.worker.kernel.ports if each.name.startswith(service))
-        server = next((self.connect(client.worker, each.cluster_ip) for each in ports), None)
+    async def _connect_to_database(self, client: Program) -> Program | None:
+        """The kernel records the clients of a Service that may sleep, and drops their attempts while it does."""
+        service, kernel = f"{client.namespace}/{database_of(client.version.app)}/", client.worker.kernel
+        while (port := next((each for each in kernel.ports if each.name.startswith(service)), None)) and port.sleep:
+            for address in kernel.addresses.get(client.sandbox.pod_uid, ())[:1]:
+                kernel.clients.append(ServiceClient(address, port.cluster_ip, is_waiting=port.sleep == DORMANT))
+            if port.sleep != DORMANT or client.is_killed:
+                break
+            await trio.sleep(1)
+        server = self.connect(client.worker, port.cluster_ip) if port else None
         return server if server is not None and "closed" not in server.read() else None
 
     # -- the application --
@@ -168,13 +176,14 @@ class Programs:
         app.requests += 1
         try:
             await trio.sleep(_REQUEST_SECONDS)
+            database = await self._connect_to_database(app)
         finally:
             app.requests -= 1
         if app.is_killed:
             return RESET
         if app.version.flaw:
             return BUG
-        if (database := self._connect_to_database(app)) is None:
+        if database is None:
             return NO_DATABASE
         if app.version.column_line not in database.read():
             return WRONG_SCHEMA
@@ -224,7 +233,7 @@ class Programs:
 
     async def _migrate(self, command: Program) -> int:
         """Run several steps over one connection, and commit them together."""
-        version, database = command.version, self._connect_to_database(command)
+        version, database = command.version, await self._connect_to_database(command)
         version.migrations += 1
         self.on_migration(command)
         for _ in range(_MIGRATION_STEPS):

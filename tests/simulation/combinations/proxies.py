@@ -6,10 +6,12 @@ It follows hold.lua, hold_map.lua, counting.lua and request_log.lua, and the ret
 from __future__ import annotations
 
 import contextlib
+import math
 import re
 import ssl
 import uuid
 from collections import Counter
+from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 from pathlib import Path
 from unittest.mock import AsyncMock
@@ -20,7 +22,8 @@ import trio.testing
 
 from orchestr8.api.cluster.ingress_settings import HAPROXY_IMAGE
 from orchestr8.api.network import site_traffic
-from orchestr8.api.network.request_log import CHECK_HEADER
+from orchestr8.api.network.request_holds import DORMANT
+from orchestr8.api.network.request_log import CHECK_HEADER, WAKES
 from orchestr8.applications.site_check import UNREACHABLE
 from orchestr8.master.ingress.proxy import secret
 from orchestr8.master.ingress.routes.model import Listener, Routes, RuleBackend
@@ -44,12 +47,14 @@ class Proxies:
         self.logged: dict[str, tuple[str, str]] = {}  # the host and status of each request, by its ID
         self.failed_at: dict[str, float] = {}  # when `count_requests` has last added an error, by host
         self._holds: dict[str, str] = {}  # the file, by the proxy's pod
+        self._on_use: dict[str, Callable[[Iterable[str]], Awaitable[None]]] = {}  # by the proxy's pod
         self._in_flight = Counter[tuple[str, str]]()  # by the proxy's pod and the cluster IP
         world.web = AsyncMock(side_effect=AssertionError("only the cluster's own CA may issue certificates"))
         programs.other["haproxy"] = self._run_proxy
         for worker in world.workers.values():
             worker.runtime.images.add(HAPROXY_IMAGE)
             worker.host.write_proxy_holds, worker.host.read_proxy_reports = self._write_holds, self._read_reports
+            worker.host.follow_proxy_uses = self._follow_uses
         render, load_rules = secret.fitted, FakeNetwork.sync_services
 
         def render_and_remember(routes: Routes) -> secret.FittedConfiguration:
@@ -73,7 +78,11 @@ class Proxies:
     def held_addresses(self, proxy: Program) -> list[str]:
         now = self._world.clock.now().timestamp()
         lines = map(str.split, self._holds.get(proxy.sandbox.pod_uid, "").splitlines())
-        return [address for address, _, expiry, *_ in lines if int(expiry) > now]
+        return [address for address, _, expiry, *_ in lines if expiry.isdigit() and int(expiry) > now]
+
+    def _sleep_mark(self, proxy: Program, address: str) -> str:
+        lines = map(str.split, self._holds.get(proxy.sandbox.pod_uid, "").splitlines())
+        return next((state for own, _, state, *_ in lines if own == address and not state.isdigit()), "")
 
     async def request(self, proxy: Program, host: str, write: str = "", token: str = "") -> str:
         """Send a request through a proxy, and return its outcome. NO_PROXY means that it reached no pod."""
@@ -82,17 +91,41 @@ class Proxies:
         rule = next(rule for each in listener.virtual_hosts for rule in each.rules)
         if rule.redirect is not None:
             return f"{rule.redirect.status}, redirected"
-        outcome = await self._forward(proxy, backend := rule.backends[0], write)
-        if not token or token != self._served_routes(proxy).check_token:
+        backend, own_token = rule.backends[0], self._served_routes(proxy).check_token
+        is_routine, token = bool(token) and token == own_token, token.removesuffix(WAKES)
+        async with trio.open_nursery() as nursery:
+            if not is_routine and backend.cluster_address is not None:
+                nursery.start_soon(self._report_use, proxy, backend.cluster_address[0])
+            outcome = await self._forward(proxy, backend, write)
+            nursery.cancel_scope.cancel()
+        if not token or token != own_token:
             self._count(proxy, host, backend, outcome)
         self._log(proxy, host, backend, outcome, token)
         return outcome
+
+    async def _report_use(self, proxy: Program, address: str) -> None:
+        while not proxy.is_killed:
+            if self._sleep_mark(proxy, address) and (on_use := self._on_use.get(proxy.sandbox.pod_uid)):
+                await on_use([address])
+            await trio.sleep(1)
+
+    async def _follow_uses(self, pod_uid: str, on_use: Callable[[Iterable[str]], Awaitable[None]]) -> None:
+        sender, receiver = trio.open_memory_channel(math.inf)
+        self._on_use[pod_uid] = sender.send
+        try:
+            async for addresses in receiver:
+                await on_use(addresses)
+        finally:
+            if self._on_use.get(pod_uid) == sender.send:
+                del self._on_use[pod_uid]
 
     async def _forward(self, proxy: Program, backend: RuleBackend, write: str) -> str:
         if backend.cluster_address is None:
             return NO_POD
         address, deadline = backend.cluster_address[0], trio.current_time() + _HOLD_SECONDS
-        while address in self.held_addresses(proxy) and not proxy.is_killed:
+        while (
+            address in self.held_addresses(proxy) or self._sleep_mark(proxy, address) == DORMANT
+        ) and not proxy.is_killed:
             if trio.current_time() >= deadline:
                 return HELD_TOO_LONG
             await trio.sleep(_POLL_SECONDS)
@@ -175,7 +208,7 @@ class Proxies:
             with contextlib.suppress(trio.BrokenResourceError):
                 stream = trio.SSLStream(connection, context, server_side=True, https_compatible=True)
                 if host := re.search(rb"Host: ([^:\r]+)", head := await stream.receive_some()):
-                    token = re.search(rf"{CHECK_HEADER}: (\w+)", head.decode())
+                    token = re.search(rf"{CHECK_HEADER}: (\S+)", head.decode())
                     outcome = await self.request(proxy, host[1].decode(), token=token[1] if token else "missing")
                     if outcome != NO_PROXY:
                         status = "200" if outcome == OK else outcome[:3]

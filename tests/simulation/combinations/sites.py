@@ -21,6 +21,7 @@ from tests.simulation.procedures.harness import SimulatedCluster
 
 NAMESPACE = "default"
 _REQUEST_INTERVAL_SECONDS = (0.3, 1.3)
+_QUIET_INTERVAL_SECONDS = (5.0, 16.0)
 
 
 @dataclass
@@ -45,6 +46,9 @@ class Site:
     project: str = ""
     requests: list[Request] = field(default_factory=list)
     is_deleted: bool = False
+    quiet_until: float = 0.0  # until then, its client leaves it time to fall asleep
+    rests_until: float = 0.0  # until then, its client sends nothing
+    rested_at: float = 0.0
 
     @property
     def host(self) -> str:
@@ -106,7 +110,13 @@ class Client:
         while not site.is_deleted:
             site.requests.append(request := Request(f"{site.namespace}-{len(site.requests)}", trio.current_time()))
             world.nursery.start_soon(self._send, site, request)
-            await trio.sleep(world.random.uniform(*_REQUEST_INTERVAL_SECONDS))
+            is_quiet = trio.current_time() < site.quiet_until
+            await trio.sleep(
+                world.random.uniform(*(_QUIET_INTERVAL_SECONDS if is_quiet else _REQUEST_INTERVAL_SECONDS))
+            )
+            while trio.current_time() < site.rests_until:
+                site.rested_at = trio.current_time()
+                await trio.sleep(0.5)
 
     async def _send(self, site: Site, request: Request) -> None:
         outcome = NO_PROXY

@@ -11,6 +11,7 @@ from typing import Any
 import click
 
 from orchestr8.api.machinery.conditions import document_is_ready
+from orchestr8.api.workloads.sleep import REASONS_WITHOUT_PODS, document_sleep_reason
 from orchestr8.applications.boundary import DATABASE, Ref, Scope
 from orchestr8.applications.databases.engines import ENGINES
 from orchestr8.applications.databases.objects import (
@@ -31,6 +32,7 @@ from orchestr8.cli.objects.changes import ChangeSender, with_change_options
 from orchestr8.cli.objects.containers.exec import attach_terminal, exec_path
 from orchestr8.cli.objects.operations.progress import run_with_progress
 from orchestr8.cli.objects.workloads.boundaries import read_boundaries
+from orchestr8.cli.objects.workloads.pods import wake
 from orchestr8.cli.objects.workloads.rollouts import PodProblemFinder, with_problem
 from orchestr8.cli.options.arguments import ignored_yes_option, output_option, yes_option
 from orchestr8.cli.options.cluster import with_cluster
@@ -233,6 +235,8 @@ def delete(cluster: Cluster, name: str, yes: bool) -> None:
 
 
 def _state(deployment: dict[str, Any]) -> str:
+    if document_sleep_reason(deployment) in REASONS_WITHOUT_PODS:
+        return "Sleeping"
     if deployment.get("status", {}).get("readyReplicas"):
         return "Ready"
     return "NotReady" if deployment["spec"].get("replicas") else "Stopped"
@@ -242,6 +246,8 @@ def _wait_for_pod(cluster: Cluster, name: str) -> str:
     """Return the name of the ready pod. Only a starting server gets much time, because it may be replaying its log."""
     started = starting_at = cluster.clock.monotonic_seconds()
     finder, item = PodProblemFinder(cluster), ResourceRef(cluster.find("deployments"), name, cluster.namespace)
+    if document_sleep_reason(deployment := cluster.get(item)):
+        wake(cluster, deployment)
     with printing.ProgressLine() as progress:
         while True:
             pods = list(cluster.list(cluster.find("pods"), cluster.namespace, labelSelector=f"{DATABASE_LABEL}={name}"))

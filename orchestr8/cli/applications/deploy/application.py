@@ -45,6 +45,7 @@ _FLAGS = {
     "ephemeralPaths": "ephemeral-path",
     "healthPath": "health-path",
     "rehearsePaths": "rehearse-path",
+    "sleepAfter": "sleep-after",
     "volume.storageClass": "storage-class",
 }
 

@@ -106,6 +106,11 @@ Examples:
 @click.option("--memory", metavar="SIZE", help="Restart a pod that needs more than this, such as 512Mi; '' removes it.")
 @click.option("--cpu", metavar="CORES", help="Slow down a pod that uses more than this, such as 0.5; '' removes it.")
 @click.option(
+    "--sleep-after",
+    metavar="TIME",
+    help="Stop after this idle time, until the next request. Previews default to 15m; 0 means never; '' removes it.",
+)
+@click.option(
     "--health-path",
     metavar="URLPATH",
     callback=not_empty,
@@ -203,6 +208,7 @@ def deploy(
     replicas: int | None,
     memory: str | None,
     cpu: str | None,
+    sleep_after: str | None,
     health_path: str | None,
     release_command: str | None,
     rehearse: bool | None,
@@ -267,6 +273,7 @@ def deploy(
                 rehearse=True if rehearse is None and any(rehearse_path) else rehearse,
                 rehearse_paths=parse_list(rehearse_path),
                 calls=parse_list(calls),
+                sleep_after=sleep_after,
             ),
             release_command=release_command and release_command.strip(),
             ignore_rehearsal=ignore_rehearsal,

@@ -29,6 +29,7 @@ def application_lines(document: dict[str, Any]) -> Iterator[str]:
         "Migration": [spec.release_command],
         "Rehearsal": ["before each release", *spec.rehearse_paths] if spec.rehearse else (),
         "Calls": spec.calls,
+        "Sleep": [spec.sleep_after and ("never" if spec.sleep_after == "0" else f"after {spec.sleep_after}")],
         "Workloads": (f"{each}  {commands.get(each, '')}".strip() for each in status.workloads),
         "Variables": [", ".join([*spec.env, *spec.databases]), *(f"from secret/{each}" for each in spec.env_from)],
         "Limits": [", ".join(filter(None, (spec.memory and f"{spec.memory} memory", spec.cpu and f"{spec.cpu} CPU")))],

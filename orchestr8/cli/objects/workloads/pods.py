@@ -10,6 +10,7 @@ import click
 
 from orchestr8.api.machinery.conditions import document_is_ready
 from orchestr8.api.well_known import DEFAULT_CONTAINER
+from orchestr8.api.workloads.sleep import REASONS_WITHOUT_PODS, document_sleep_reason
 from orchestr8.cli.objects.workloads.rollouts import revision_number
 from orchestr8.cli.options.arguments import F
 from orchestr8.cli.options.completion import complete_from_cluster
@@ -35,11 +36,15 @@ def find_pod(cluster: Cluster, what: str, pod_timeout: str = "0") -> tuple[Pod, 
     A ready pod of the newest revision is preferred, and a terminating one is never chosen for a workload.
     ``pod_timeout`` is how long to wait for a workload's pod to be running. Raises NotFound.
     """
-    deadline = cluster.clock.monotonic_seconds() + duration_seconds(pod_timeout)
+    deadline, may_sleep = cluster.clock.monotonic_seconds() + duration_seconds(pod_timeout), True
     while True:
         pods, named = find_pods(cluster, what)
         if named["kind"] == "Pod":
             return pods[0], named
+        if may_sleep and (document_sleep_reason(named) or (named["kind"] == "Service" and not pods)):
+            may_sleep = False
+            wake(cluster, named)
+            continue
         staying = [pod for pod in pods if not _is_terminating(pod)]
         if running := [pod for pod in staying if (pod.get("status") or {}).get("phase") == "Running"]:
             return _of_newest_revision(cluster, list(filter(document_is_ready, running)) or running)[0], named
@@ -47,6 +52,15 @@ def find_pod(cluster: Cluster, what: str, pod_timeout: str = "0") -> tuple[Pod, 
             terminating = f", {len(pods) - len(staying)} terminating" if staying != pods else ""
             raise NotFound(f"{what} has no running pod ({len(pods)} in total{terminating})")
         cluster.clock.sleep(_POLL_SECONDS)
+
+
+def wake(cluster: Cluster, document: dict[str, Any]) -> None:
+    """Return once the application of a Deployment or Service is awake, with its idle time restarted."""
+    if document_sleep_reason(document) in REASONS_WITHOUT_PODS:
+        echo(f"waking deployment/{document['metadata']['name']}", err=True)
+    with contextlib.suppress(NotFound, Forbidden):  # the command's own request explains what the user may not do
+        path = f"{cluster.namespace}/{document['kind']}/{document['metadata']['name']}"
+        cluster.api.request("POST", f"/orchestr8/v1/awake/{path}", {})
 
 
 def current_pods(cluster: Cluster, pods: list[Pod]) -> list[Pod]:

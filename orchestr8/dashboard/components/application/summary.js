@@ -10,7 +10,15 @@ export const APPLICATION = {
   plural: "applications",
   namespaced: true,
 };
-const TONES = { Healthy: "ok", Releasing: "busy", Starting: "busy", Degraded: "warn", Down: "bad", Stopped: "idle" };
+const TONES = {
+  Healthy: "ok",
+  Releasing: "busy",
+  Starting: "busy",
+  Degraded: "warn",
+  Down: "bad",
+  Stopped: "idle",
+  Sleeping: "idle",
+};
 
 /** @param {ApiObject} application */
 export const healthOf = ({ status: { health = "Unknown" } = {} }) => ({

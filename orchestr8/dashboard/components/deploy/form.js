@@ -178,11 +178,16 @@ class ApplicationForm {
       }),
     ];
     const { releaseCommand, rehearse, calls, previews, updates, workers, cronJobs, memory, cpu, replicas } = spec;
+    const sleep = controls.text("sleepAfter", "Sleep after", {
+      placeholder: "never",
+      hint: "An idle time such as 15m. The next request waits while it starts. Previews sleep unless this is 0.",
+    });
     const hasResources = memory || cpu || replicas !== undefined;
     return [
       this.part(optional("Workers and cron jobs", workers || cronJobs), processes, isContainer),
       this.part(optional("Resources", hasResources), resources, isContainer),
       optional("Releases", releaseCommand || rehearse || calls, this.releases()),
+      optional("Sleep", spec.sleepAfter, [this.only(undefined, sleep)]),
       this.part(optional("Previews", previews), [this.previews()], () => this.kind === "git"),
       this.part(optional("Updates", updates), [this.updates()], undefined),
     ];

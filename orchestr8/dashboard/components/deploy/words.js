@@ -32,6 +32,7 @@ export const FIELDS = [
   ["rehearse", "Rehearse each release", "rehearse"],
   ["rehearsePaths", "Pages to rehearse", "rehearse-path"],
   ["calls", "Neighbours to copy too", "calls"],
+  ["sleepAfter", "Sleep after", "sleep-after"],
   ["previews.branches", "Previews", "previews"],
   ["previews.limit", "Previews at most", "max-previews"],
   ["updates.everySeconds", "Look for new images every", "every"],

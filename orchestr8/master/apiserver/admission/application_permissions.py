@@ -21,7 +21,17 @@ from orchestr8.master.state.cluster_settings import cluster_settings
 from orchestr8.store.view import View
 
 # A change of these starts no new version, so it needs no rehearsal.
-_UNREHEARSED = {"hosts", "redirects", "replicas", "cron_jobs", "rehearse_paths", "calls", "updates", "previews"}
+_UNREHEARSED = {
+    "hosts",
+    "redirects",
+    "replicas",
+    "cron_jobs",
+    "rehearse_paths",
+    "calls",
+    "sleep_after",
+    "updates",
+    "previews",
+}
 
 
 def check_may_deploy(view: View, user: Identity, namespace: str, name: str) -> None:

@@ -14,6 +14,7 @@ from orchestr8.api.access.rules import Attributes
 from orchestr8.api.encoding import codec
 from orchestr8.api.well_known import BUNDLE_PART, CHANGE_CAUSE
 from orchestr8.api.workloads.revision_list import RELEASED_AT, RELEASED_BY
+from orchestr8.api.workloads.sleep import NEEDED_BY_SITE
 from orchestr8.applications.boundary import Ref
 from orchestr8.applications.databases.objects import DATABASE_LABEL
 from orchestr8.applications.followed_images import RunningPins
@@ -22,7 +23,7 @@ from orchestr8.applications.names import PROJECT_LABEL, object_name
 from orchestr8.applications.objects import Document, annotations_of, set_annotation
 from orchestr8.applications.plan import WORKLOAD_KINDS, ObjectKey, ReleasePlan, images_of, object_key
 from orchestr8.applications.project_request import ProjectRequest, UpOptions
-from orchestr8.applications.rehearsal_options import record_rehearsal
+from orchestr8.applications.recorded_options import record_options, recorded_sleep
 from orchestr8.applications.update import CLAIM
 from orchestr8.compose import frontend
 from orchestr8.compose.cluster_inputs import RECREATED
@@ -51,7 +52,7 @@ from orchestr8.master.applications.rollout import wait_for_held_requests
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.applications.state import ReleaseState, UndoStep
 from orchestr8.master.applications.typed import as_object
-from orchestr8.master.clones.record import find_copy
+from orchestr8.master.clones.record import find_copy, find_production
 from orchestr8.master.clones.released_objects import adjust_for_copy
 from orchestr8.master.operations.requested import OperationFailed
 from orchestr8.master.sources.followed import check_same_kind
@@ -107,6 +108,9 @@ class ProjectPlanner(StoredPlanner):
         await project_checks.check_plan(api, source.name, plan, self._live)
         for each in plan.workloads:
             await self._record_release(each.objects[-1], session)
+        if recorded_sleep(each.objects[-1] for each in plan.workloads) or find_production(api.view, api.namespace):
+            for workload in plan.prerequisites():
+                set_annotation(workload.objects[-1], NEEDED_BY_SITE, "true")
         if session is not None and up.docker_host:  # the move lets clients in once it has checked the services
             await _check_docker_is_stopped(api, source.name)
             closed = [
@@ -229,7 +233,7 @@ class ProjectPlanner(StoredPlanner):
         """Mark a new revision with its release and commit, by which a rollback finds those that belong together."""
         if workload["kind"] == "Job":
             return
-        record_rehearsal(workload, self.request.application, self._live.values())
+        record_options(workload, self.request.application, self._live.values())
         values = annotations_of(self._live.get(object_key(workload), {}))
         if session is not None and not await self._keeps_pods(workload):
             values = {

@@ -16,7 +16,7 @@ from orchestr8.applications.databases.objects import DATABASE_LABEL
 from orchestr8.applications.followed_images import pin_workloads
 from orchestr8.applications.objects import PAGE_PATH, main_container
 from orchestr8.applications.plan import WORKLOAD_KINDS, ObjectKey, PlannedWorkload, images_of, object_key
-from orchestr8.applications.rehearsal_options import recorded_rehearsal
+from orchestr8.applications.recorded_options import recorded_rehearsal
 from orchestr8.applications.rehearsed_pages import (
     NO_RESPONSE,
     PageResults,

@@ -16,6 +16,7 @@ import msgspec
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.machinery import selectors
 from orchestr8.api.meta import ObjectMeta, ObjectReference
+from orchestr8.api.network.request_holds import HELD_SINCE
 from orchestr8.api.network.service import (
     SERVICE_NAME,
     Endpoint,
@@ -30,6 +31,7 @@ from orchestr8.api.network.service import (
     SliceEndpointPort,
 )
 from orchestr8.api.pods.pod import Pod
+from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.network import request_holds
 from orchestr8.master.controllers.network.endpoint_slices import (
@@ -43,6 +45,7 @@ from orchestr8.master.controllers.network.endpoint_slices import (
     zone_of,
 )
 from orchestr8.master.state.batches import key_of
+from orchestr8.master.state.sleep import has_sleep_changed
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Create, Plan, Remove, Update, Write
 from orchestr8.store.view import Change, View
@@ -78,9 +81,9 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
     for each in pod_endpoints:
         desired.setdefault((each.family, each.ports), {})[each.pod.metadata.uid] = each.endpoint
     primary = [each for each in pod_endpoints if each.family == _families(service)[0]]
-    marks = request_holds.hold_marks(view, service, slices, (each.endpoint for each in pod_endpoints), now.wall)
+    marks = request_holds.hold_marks(view, service, slices, [each.endpoint for each in pod_endpoints], now.wall)
     writes = (*slice_writes(service, slices, desired, marks), *_endpoints_writes(service, existing, primary))
-    return Plan(writes, wake_at=now.wall + request_holds.RECHECK if marks else None)
+    return Plan(writes, wake_at=now.wall + request_holds.RECHECK if HELD_SINCE in marks else None)
 
 
 def has_outdated_slices(view: View, key: Key) -> bool:
@@ -114,6 +117,10 @@ def affected(change: Change, view: View) -> Iterator[Key]:
         for stored in (change.before, change.after):
             if stored is not None and SERVICE_NAME in stored.obj.metadata.labels:
                 yield Key("Service", namespace, stored.obj.metadata.labels[SERVICE_NAME])
+    elif kind == "Deployment":
+        for stored in (change.before, change.after) if has_sleep_changed(change) else ():
+            if stored is not None and isinstance(stored.obj, Deployment):
+                yield from map(key_of, view.services_selecting(namespace, stored.obj.spec.template.metadata.labels))
     elif kind == "Node":
         if zone_of(change.before and change.before.obj) != zone_of(change.after and change.after.obj):
             yield from (stored.key for stored in view.stored_list("Service"))

@@ -4,26 +4,32 @@ A hold begins only at the moment when the Service loses that pod to a deletion o
 is ready, when none is expected any more, or after a time limit, and cannot begin again before a pod has been ready. An
 application that crashes, is scaled to zero or has never worked is therefore not held.
 
-The sites that depend on the Service are held with it (state/site_dependencies.py).
+The sites that depend on the Service are held with it (state/site_dependencies.py). The Service of a sleeping Deployment
+is held until that has woken.
 """
 
 from __future__ import annotations
 
 import datetime as dt
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 
+from orchestr8.api.application import STORED_KIND as APPLICATION_KIND
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.machinery import selectors
 from orchestr8.api.meta import controller_of
 from orchestr8.api.network.request_holds import (
     DEPENDENTS,
+    DORMANT,
     HELD_SINCE,
     HOLD_MARKS,
     HOLD_SECONDS_MAX,
     HOLDS_SITES,
     SITES_HELD,
+    SLEEP,
     UNSCHEDULED_SECONDS_MAX,
+    WATCHED,
+    can_serve,
     waiting_since,
 )
 from orchestr8.api.network.service import Endpoint, EndpointSlice, Service
@@ -31,11 +37,13 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage.volume import BUSY
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
+from orchestr8.api.workloads.sleep import CANNOT_SLEEP, REASONS_WITHOUT_PODS, WAKING
 from orchestr8.api.workloads.stateful import StatefulSet
 from orchestr8.master.access.operation_requests import unfinished_requests
 from orchestr8.master.state.proxy_pods import proxy_nodes
 from orchestr8.master.state.site_dependencies import services_calling
 from orchestr8.master.state.sites import site_services
+from orchestr8.master.state.sleep import sleep_reason
 from orchestr8.master.volume_rules.pod_volumes import is_pinned, volumes_of_pod
 from orchestr8.store.view import View
 
@@ -46,9 +54,25 @@ _FAILURES = ("CrashLoopBackOff", "ImagePullBackOff", "ErrImageNeverPull", "Inval
 
 
 def hold_marks(
-    view: View, service: Service, slices: Sequence[EndpointSlice], desired: Iterable[Endpoint], now: dt.datetime
+    view: View, service: Service, slices: Sequence[EndpointSlice], desired: Sequence[Endpoint], now: dt.datetime
 ) -> dict[str, str]:
     """Return the annotations for the Service's slices. ``slices`` are the stored ones."""
+    reasons = _sleep_reasons(view, service)
+    if not reasons.isdisjoint((*REASONS_WITHOUT_PODS, WAKING)) and not any(map(can_serve, desired)):
+        return {SLEEP: DORMANT}
+    return _replacement_marks(view, service, slices, desired, now) | ({SLEEP: WATCHED} if reasons else {})
+
+
+def _sleep_reasons(view: View, service: Service) -> set[str]:
+    namespace, selector = service.metadata.namespace, service.spec.selector.items()
+    deployments = view.list(Deployment, namespace) if view.count(APPLICATION_KIND, namespace) else ()
+    own = (each for each in deployments if selector <= each.spec.template.metadata.labels.items())
+    return {sleep_reason(each) for each in own if each.spec.replicas} - {"", CANNOT_SLEEP}
+
+
+def _replacement_marks(
+    view: View, service: Service, slices: Sequence[EndpointSlice], desired: Sequence[Endpoint], now: dt.datetime
+) -> dict[str, str]:
     if any(each.is_ready for each in desired):
         return {}
     stored = {key: text for part in slices for key, text in part.metadata.annotations.items() if key in HOLD_MARKS}
@@ -140,7 +164,7 @@ def expects_pod(view: View, service: Service) -> bool:
     namespace, selector = service.metadata.namespace, service.spec.selector
     successors = [pod for pod in unfinished_pods(view, service) if pod.metadata.deletion_timestamp is None]
     if successors:
-        return not all(map(_is_failing, successors))
+        return not all(map(is_failing, successors))
     workloads: list[Deployment | StatefulSet | DaemonSet | ReplicaSet] = [
         *view.list(Deployment, namespace),
         *view.list(StatefulSet, namespace),
@@ -170,7 +194,7 @@ def _wants_pods(view: View, workload: Deployment | StatefulSet | DaemonSet | Rep
     )
 
 
-def _is_failing(pod: Pod) -> bool:
+def is_failing(pod: Pod) -> bool:
     states = (each.state for each in (*pod.status.init_container_statuses, *pod.status.container_statuses))
     return any(
         state is not None and state.waiting is not None and state.waiting.reason in _FAILURES for state in states

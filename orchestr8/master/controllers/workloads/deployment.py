@@ -23,6 +23,7 @@ from orchestr8.master.controllers.workloads import completed_replicas, deploymen
 from orchestr8.master.controllers.workloads.workload_pods import with_controller, without_owner
 from orchestr8.master.state.batches import key_of
 from orchestr8.master.state.object_state import is_active, is_available, is_controlled_by
+from orchestr8.master.state.sleep import is_asleep, woken
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Create, Plan, PlannedEvent, Remove, Update, UpdateStatus, Write
 from orchestr8.store.view import Change, View
@@ -35,6 +36,8 @@ def decide(view: View, key: Key, now: Moment) -> Plan:
     deployment = view.get(Deployment, key.namespace, key.name)
     if deployment is None:
         return NOTHING
+    if is_asleep(deployment) and deployment.metadata.generation != deployment.status.observed_generation:
+        return Plan(tuple(map(UpdateStatus, woken(view, deployment, now.wall))))  # only pods can prove an edit
     return _Reconciler(view, deployment, now).plan()
 
 

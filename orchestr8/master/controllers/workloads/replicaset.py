@@ -2,7 +2,7 @@
 
 Pods belong to a set by owner reference (workload_pods.py). Terminating and finished pods do not count as replicas, so
 their replacements start immediately. A scale-down deletes the pods that are cheapest to lose (``_deletion_rank``).
-completed_replicas.py describes the exception for finished pods.
+completed_replicas.py describes the exception for finished pods, and state/sleep.py that for a sleeping Deployment.
 
 Source: Kubernetes, "ReplicaSet", and the ranking in its controller_utils.
 """
@@ -24,11 +24,14 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.well_known import COMPLETED_PODS
 from orchestr8.api.workloads.replicas import ReplicaSet, ReplicaSetCondition
 from orchestr8.api.workloads.replication_controller import ReplicationController, ReplicationControllerCondition
+from orchestr8.api.workloads.sleep import WAKING
 from orchestr8.master.controllers import Denial, Moment
 from orchestr8.master.controllers.workloads import completed_replicas, workload_pods
 from orchestr8.master.policy import pod_admission
 from orchestr8.master.state.batches import key_of
 from orchestr8.master.state.object_state import available_at, earliest, is_active, is_available, next_available
+from orchestr8.master.state.sleep import has_sleep_changed, is_asleep, owning_deployment, sleep_reason
+from orchestr8.master.volume_rules.waking import waking_tolerations
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Create, Plan, PlannedEvent, Remove, Update, UpdateStatus, Write
 from orchestr8.store.view import Change, View
@@ -57,6 +60,10 @@ def decide(view: View, key: Key, now: Moment, names: NameGenerator) -> Plan:
     claims, pods = workload_pods.claim(view, replica_set, selector, may_adopt=is_active)
     active = [pod for pod in pods if is_active(pod)]
     desired = 1 if replica_set.spec.replicas is None else replica_set.spec.replicas
+    deployment = owning_deployment(view, replica_set)
+    if is_asleep(deployment):
+        status_writes = tuple(_status_writes(replica_set, [], now.wall, absent=desired))
+        return Plan((*claims, *map(Remove, active), *status_writes))
     completed = 0
     if completed_replicas.may_complete(replica_set.spec.template):
         if recording := _record_completed(replica_set, pods, max(desired - len(active), 0)):
@@ -74,6 +81,9 @@ def decide(view: View, key: Key, now: Moment, names: NameGenerator) -> Plan:
         pod = workload_pods.pod_from_template(
             replica_set, completed_replicas.with_restart_policy(replica_set.spec.template)
         )
+        if deployment is not None and sleep_reason(deployment) == WAKING:
+            tolerations = (*pod.spec.tolerations, *waking_tolerations(view, deployment))
+            pod = msgspec.structs.replace(pod, spec=msgspec.structs.replace(pod.spec, tolerations=tolerations))
         created = [
             workload_pods.with_generated_name(pod, names)
             for _ in range(min(missing, workload_pods.creatable_pods(active)))
@@ -129,7 +139,11 @@ def pods_to_delete(active: list[Pod], count: int, now: datetime) -> list[Pod]:
 
 
 def affected(change: Change, view: View) -> Iterator[Key]:
-    """Yield a changed set, or the owner or potential owners of a changed pod."""
+    """Yield a changed set, the owner or potential owners of a changed pod, or the sets that fall asleep or wake."""
+    if change.key.kind == "Deployment":
+        if change.after is not None and has_sleep_changed(change):
+            yield from (key_of(each) for each in view.owned_by(change.after.obj.metadata) if each.kind in _KINDS)
+        return
     for kind, cls in _KINDS.items():
         yield from workload_pods.affected(change, kind, partial(_potential_owners, view, cls))
 
@@ -177,21 +191,21 @@ def _deletion_cost(pod: Pod) -> int:
 
 
 def _status_writes(
-    replica_set: PodSet, active: list[Pod], now: datetime, denial: Denial | None = None, completed: int = 0
+    replica_set: PodSet, active: list[Pod], now: datetime, denial: Denial | None = None, absent: int = 0
 ) -> Iterator[Write]:
     """Yield the status update, if there is one. ``denial`` explains why pods cannot be created or deleted.
 
-    ``completed`` replicas count as available, because nothing is missing or unhealthy.
+    ``absent`` replicas have completed or are asleep. They count as available, because nothing is missing or unhealthy.
     """
     spec = replica_set.spec
     labels = spec.template.metadata.labels.items()
     min_ready_seconds = spec.min_ready_seconds or 0
     status = msgspec.structs.replace(
         replica_set.status,
-        replicas=completed + len(active),
-        fully_labeled_replicas=completed + sum(labels <= pod.metadata.labels.items() for pod in active) or None,
-        ready_replicas=completed + sum(pod.is_ready for pod in active) or None,
-        available_replicas=completed + sum(is_available(pod, min_ready_seconds, now) for pod in active) or None,
+        replicas=absent + len(active),
+        fully_labeled_replicas=absent + sum(labels <= pod.metadata.labels.items() for pod in active) or None,
+        ready_replicas=absent + sum(pod.is_ready for pod in active) or None,
+        available_replicas=absent + sum(is_available(pod, min_ready_seconds, now) for pod in active) or None,
         observed_generation=replica_set.metadata.generation,
         conditions=_conditions(replica_set, denial, now),
     )

@@ -29,6 +29,7 @@ from orchestr8.master.databases.dumps.pod_scripts import PROTOCOL, run_in_pod
 from orchestr8.master.databases.dumps.streams import RunScript, Sink, no_input
 from orchestr8.master.databases.lookup import find_database
 from orchestr8.master.databases.restore_point import drop_restore_point, take_restore_point
+from orchestr8.master.sleep.waking import wake
 
 _IMPORTS, _IMPORTS_PER_NAMESPACE = 8, 2  # on one master, where each has up to two child processes
 _importing: list[str] = []  # namespaces
@@ -51,6 +52,8 @@ def answer_dump(deps: ApiDeps, call: Call, namespace: str, name: str, verb: str)
             raise BadRequest("only PostgreSQL and MariaDB have dumps")
         is_postgres = database.engine_name == POSTGRES
         copy = query.text("pod") if verb == "export" else ""
+        if not copy:
+            await wake(deps, namespace, name)
         run_script = partial(run_in_pod, call, _find_server(deps, namespace, name, copy))
         if verb == "export":
             return await export_dump(run_script, client.send_data, is_postgres, is_archive)

@@ -15,8 +15,9 @@ from msgspec.structs import replace
 from orchestr8.api.cluster.dns_settings import OWN_DOMAIN
 from orchestr8.api.network.ingress import HTTPIngressPath, Ingress
 from orchestr8.api.network.policy import NetworkPolicy
+from orchestr8.api.network.request_holds import DORMANT, sleep_marks
 from orchestr8.api.network.reservations import API_SERVICE
-from orchestr8.api.network.service import Service
+from orchestr8.api.network.service import EndpointSlice, Service
 from orchestr8.master.ingress.classic import guards, rules
 from orchestr8.master.ingress.classic.annotation_reader import PREFIX
 from orchestr8.master.ingress.classic.auth_annotations import HEADERS_CONFIG_MAP, SAME_HOST, auth_url_text, parse_url
@@ -153,6 +154,8 @@ class AuthServices:
 
     def _with_readiness(self, backend: RuleBackend, namespace: str, name: str, port: int | str) -> RuleBackend:
         """Report a Service without ready pods. Its address stays, so that it recovers without a reload or a master."""
+        if sleep_marks(self._view.list(EndpointSlice, namespace)).get((namespace, name)) == DORMANT:
+            return backend
         if backend.addresses and backends.service_backend(self._view, namespace, name, port, endpoints=True).problem:
             problem = f"the auth service {namespace}/{name} has no ready pods, so all requests get a 503 response"
             return replace(backend, problem=problem)

@@ -18,6 +18,11 @@ local snapshots, claimed_until = {}, {} -- by the path of the kernel's table of 
 local limits = Map.new("held.map", Map._str)
 local next_poll_at = {} -- for the head of each Service's queue
 
+-- Returns nil unless the Service is held. The entry of one that is only watched is not a number.
+local function queue_limit(address)
+    return tonumber(limits:lookup(address) or "")
+end
+
 local function reject(txn)
     local reply = txn:reply({ status = 503, body = "The application is restarting. Try again shortly.\n" })
     reply:add_header("content-type", "text/plain")
@@ -125,29 +130,29 @@ end
 core.register_action("hold", { "http-req" }, function(txn, address)
     local position, arrived_at = txn.f:sc1_conn_cur(), now_milliseconds()
     local delay, deadline = position * SPACING_MILLISECONDS, arrived_at + WAIT_SECONDS_MAX * 1000
-    local limit = limits:lookup(address)
+    local limit = queue_limit(address)
     txn:set_var("txn.is_waiting", true)
     while limit do
         local now = now_milliseconds()
         local pause = math.min(math.max((now - arrived_at) // POLLS_PER_WAIT, POLL_MILLISECONDS), POLL_MILLISECONDS_MAX)
         next_poll_at[address] = math.max(next_poll_at[address] or 0, now + pause)
-        if position > tonumber(limit) or now >= deadline then
+        if position > limit or now >= deadline then
             return reject(txn)
         end
         core.msleep(math.min(next_poll_at[address] + delay, deadline) - now)
         local remaining = next_poll_at[address] + delay - now_milliseconds()
-        if remaining > 0 and not limits:lookup(address) then -- in HAProxy 3.0, a sleep of 0 ms never ends
+        if remaining > 0 and not queue_limit(address) then -- in HAProxy 3.0, a sleep of 0 ms never ends
             core.msleep(remaining)
         end
         if has_input_closed(txn) then
             return reject(txn)
         end
-        limit = limits:lookup(address)
+        limit = queue_limit(address)
         if not limit then
             if has_disconnected(txn) or has_input_closed(txn) then
                 return reject(txn)
             end
-            limit = limits:lookup(address) -- the check can take long enough for another hold to begin
+            limit = queue_limit(address) -- the check can take long enough for another hold to begin
         end
     end
     txn:unset_var("txn.is_waiting")

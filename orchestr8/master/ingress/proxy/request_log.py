@@ -41,8 +41,9 @@ def frontend_lines(check_token: str) -> Iterator[str]:
     yield f"log-format-sd '[request {_FIELDS} %HM %HPO ]'"
     yield f"{REQUEST} set-header {ID_HEADER} %[unique-id]"
     if check_token:
-        has_token = f"{{ req.fhdr({CHECK_HEADER}) -m str {quoting.word(check_token)} }}"
-        yield f"{REQUEST} set-var(txn.is_check) int(1) if {has_token}"
+        for variable, method in (("is_check", "beg"), ("is_routine", "str")):  # an operation adds WAKES to the token
+            has_token = f"{{ req.fhdr({CHECK_HEADER}) -m {method} {quoting.word(check_token)} }}"
+            yield f"{REQUEST} set-var(txn.{variable}) int(1) if {has_token}"
         yield f"{REQUEST} del-header {CHECK_HEADER}"
     yield f"{REQUEST} set-var(txn.every) var(txn.to),map_str_int({_MAP})"
     yield f"{SILENT} if {_IS_SKIPPED}"

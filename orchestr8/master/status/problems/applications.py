@@ -14,6 +14,7 @@ from orchestr8.api.application import (
     KIND,
     PODS_UNAVAILABLE,
     SITE_DOWN,
+    SLEEPING,
     STARTING,
     UNHEALTHY_REASONS,
     Application,
@@ -30,7 +31,7 @@ def with_application_health(view: View, problems: Sequence[Problem]) -> list[Pro
         by_namespace[each.subject.namespace].append(each)
     added, serving = [], set()
     for app in all_applications(view):
-        if app.status.health in (HEALTHY, STARTING):
+        if app.status.health in (HEALTHY, SLEEPING, STARTING):
             serving |= workloads_of(app)
         elif (problem := _health_problem(app)) and not _is_listed(
             app, problem, by_namespace[problem.subject.namespace]

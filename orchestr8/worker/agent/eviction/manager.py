@@ -54,6 +54,7 @@ CHECK_SECONDS = 2.0
 GONE_SECONDS = 30.0  # how long to wait for an evicted pod's cleanup before considering the next pod
 COLLECT_SECONDS = 30.0  # pause after finding nothing to free on a disk, unless it keeps filling
 ONLY_COPY_SECONDS = 60.0  # how long nothing else must have been left to free before data is lost for good
+_NEAR_LIMIT_BYTES = 1 << 30  # this close to the allocatable memory, the host's usage is too rough a bound
 
 
 class EvictionManager:
@@ -154,6 +155,16 @@ class EvictionManager:
             get_logger().warning("node pressure conditions changed", before=sorted(before), now=sorted(self.conditions))
         if self.conditions != before or was_low != (self.low_disk is not None):
             self._on_change()
+
+    async def spare_memory(self) -> int:
+        """Return how many more bytes the pods can use before one is evicted. This is measured afresh."""
+        measured = await self._context.host.measure(self.image_dir)
+        margin = hard_amount(self._settings(), "memory.available", measured.memory_bytes)
+        spare, used = measured.memory_available_bytes - margin, measured.memory_used_bytes
+        if self._allocatable_bytes - used < min(spare, _NEAR_LIMIT_BYTES):
+            with contextlib.suppress(RuntimeUnavailable, RuntimeFailed):
+                used = sum(each.memory_bytes for each in await self._context.runtime.stats.containers())
+        return min(spare, self._allocatable_bytes - used)
 
     async def _follow_memory(self, tasks: Mapping[str, PodTask]) -> None:
         if (measured := self._measured) is not None:

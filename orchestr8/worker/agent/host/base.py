@@ -6,7 +6,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Protocol
 
 import msgspec
@@ -222,6 +222,10 @@ class Host(Protocol):
 
     async def read_proxy_reports(self, pod_uid: str) -> list[ProxyReport]:
         """Return what the processes of a proxy pod report about the Services that they hold."""
+        ...
+
+    async def follow_proxy_uses(self, pod_uid: str, on_use: Callable[[Iterable[str]], Awaitable[None]]) -> None:
+        """Pass on the cluster IPs that a proxy pod reports as used, until cancelled. Return if it has no volumes."""
         ...
 
     async def remove_pod(self, pod_uid: str) -> None:

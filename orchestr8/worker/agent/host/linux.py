@@ -5,13 +5,14 @@ Values come from the same sources as the kubelet's: MemAvailable, the state dire
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import os
 import platform
 import re
 import shutil
 import socket
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from pathlib import Path
 from random import Random
 from typing import Any, TypeVar
@@ -25,6 +26,7 @@ from orchestr8.distributions.table import HAPROXY
 from orchestr8.doctor.facts import resolv_conf
 from orchestr8.pki.encryption_keys import EncryptionKeys
 from orchestr8.rpc import ping
+from orchestr8.util.inotify import watching_renames
 from orchestr8.util.listening_sockets import ListeningSocket, is_idle_server, listening_sockets
 from orchestr8.util.user_namespace import mapped_ids
 from orchestr8.worker.agent.host import builtin_images, http_probe, measure, proxy_files
@@ -52,6 +54,7 @@ from orchestr8.worker.runtime.log_directories import LogDirectories
 T = TypeVar("T")
 
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "riscv64": "riscv64", "ppc64le": "ppc64le"}
+_PROXY_REST_SECONDS = 0.02  # the pod decides how often its files change
 _OWN_IMAGES: Mapping[str, Callable[[str], bytes | None]] = {
     HAPROXY_IMAGE: builtin_images.proxy_image,
     builtin_images.EXAMPLE_IMAGE: builtin_images.example_image,
@@ -164,6 +167,19 @@ class LinuxHost:
     async def read_proxy_reports(self, pod_uid: str) -> list[proxy_files.ProxyReport]:
         directory = await self._in_thread(self._files.mounted_empty_dir, pod_uid, proxy_files.PROXY_VOLUME)
         return await self._in_thread(proxy_files.read_reports, directory) if directory is not None else []
+
+    async def follow_proxy_uses(self, pod_uid: str, on_use: Callable[[Iterable[str]], Awaitable[None]]) -> None:
+        directory = await self._in_thread(self._files.mounted_empty_dir, pod_uid, proxy_files.PROXY_VOLUME)
+        if directory is None:
+            return
+        with contextlib.suppress(OSError), watching_renames(directory) as wait_for_file:
+            seen = {each.written_at for each in proxy_files.read_reports(directory, proxy_files.USED)}
+            while True:
+                await wait_for_file()
+                reports = proxy_files.read_reports(directory, proxy_files.USED)  # in memory, so it needs no thread
+                await on_use(address for each in reports if each.written_at not in seen for address in each.in_flight)
+                seen = {each.written_at for each in reports}
+                await trio.sleep(_PROXY_REST_SECONDS)
 
     async def remove_pod(self, pod_uid: str) -> None:
         await self.volumes.unmount(pod_uid)

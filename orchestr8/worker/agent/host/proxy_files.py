@@ -1,4 +1,4 @@
-"""Exchanges the files about held requests with a proxy, in its pod's directory. Blocking.
+"""Exchanges the files about held requests and used Services with a proxy, in its pod's directory. Blocking.
 
 The pod can write there too, so links and special files are ignored, and reads are bounded.
 """
@@ -19,7 +19,8 @@ import msgspec
 from orchestr8.util.atomic_files import replace_file
 
 PROXY_VOLUME = "run"
-_REPORT_NAME = re.compile(r"held-(\d+)")
+HELD, USED = "held", "used"  # the two kinds of report
+_REPORT_NAME = re.compile(r"(held|used)-(\d+)")
 _REPORT_LINE = re.compile(r"^(\S+) (\d{1,9})$", re.MULTILINE)
 _ENTRIES_MAX = 1000
 _FILE_BYTES_MAX = 256 * 1024
@@ -27,7 +28,7 @@ _LEFTOVER_SECONDS = 60
 
 
 class ProxyReport(msgspec.Struct, frozen=True, kw_only=True):
-    """One process's number of unfinished requests, by the cluster IP of a Service that it holds.
+    """One process's number of unfinished requests, by the cluster IP of a Service that is held, or was used.
 
     ``is_current`` is set for the process that accepts new connections, and ``is_alone`` if no older one is left.
     ``written_at`` is a Unix time.
@@ -48,7 +49,7 @@ def write_holds(directory: Path, text: str) -> bool:
     return True
 
 
-def read_reports(directory: Path) -> list[ProxyReport]:
+def read_reports(directory: Path, kind: str = HELD) -> list[ProxyReport]:
     """Return the reports, and remove those that exited processes have left behind."""
     reports = []
     with contextlib.suppress(OSError), os.scandir(directory) as entries:
@@ -56,13 +57,13 @@ def read_reports(directory: Path) -> list[ProxyReport]:
         with contextlib.suppress(OSError):
             alone = _read(directory / "alone")[0].strip()
         for entry in itertools.islice(entries, _ENTRIES_MAX):
-            if match := _REPORT_NAME.fullmatch(entry.name):
+            if (match := _REPORT_NAME.fullmatch(entry.name)) and match[1] == kind:
                 with contextlib.suppress(OSError):
                     text, written_at = _read(Path(entry.path))
                     if written_at < time.time() - _LEFTOVER_SECONDS:
                         Path(entry.path).unlink()
                     counts = {address: int(count) for address, count in _REPORT_LINE.findall(text)}
-                    role = {"is_current": match[1] == current, "is_alone": match[1] == current == alone}
+                    role = {"is_current": match[2] == current, "is_alone": match[2] == current == alone}
                     reports.append(ProxyReport(written_at=written_at, in_flight=counts, **role))
     return reports
 

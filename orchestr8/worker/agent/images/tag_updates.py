@@ -13,6 +13,7 @@ import msgspec
 import trio
 
 from orchestr8.api.cluster.image_settings import NewestImage, RegistrySettings
+from orchestr8.api.core.configuration import Secret
 from orchestr8.api.images.names import InvalidImageName, Reference, parse
 from orchestr8.api.pods.pod import Pod
 from orchestr8.applications.update_labels import LABELS
@@ -53,9 +54,15 @@ class NewestImages:
 
     async def _serve(self, request: TagLookup, stream: ReplyStream[TagAnswer]) -> None:
         if pod := self._assignments().pods().get(request.pod_uid):
-            newest = await resolve_for_pod(self._store, self._assignments(), pod, request.image)
+            newest = await resolve_with(
+                self._store, self._assignments(), self._assignments().pull_secrets(pod), request.image
+            )
             fields = msgspec.structs.asdict(_with_local_digest(newest, await self._store.list()))
             await stream.send(TagAnswer(**fields, labels=await self._update_labels(pod, request.image)))
+        elif request.pull_secrets is not None:
+            secrets = [msgspec.json.decode(each, type=Secret) for each in request.pull_secrets]
+            newest = await resolve_with(self._store, self._assignments(), secrets, request.image)
+            await stream.send(TagAnswer(**msgspec.structs.asdict(_with_local_digest(newest, await self._store.list()))))
 
     async def _update_labels(self, pod: Pod, tag: str) -> dict[str, str]:
         """Return the labels of the pod's image that control updates. The node may have a mirror's name for it."""
@@ -86,8 +93,8 @@ class NewestImages:
                 await self.changed.wait()
 
 
-async def resolve_for_pod(store: ImageStore, known: Assignments, pod: Pod, image: str) -> NewestImage:
-    sources = pull_sources(parse(image), known.pull_secrets(pod), known.settings().spec.registries, known.secret)
+async def resolve_with(store: ImageStore, known: Assignments, secrets: Sequence[Secret], image: str) -> NewestImage:
+    sources = pull_sources(parse(image), secrets, known.settings().spec.registries, known.secret)
     return await _resolve(store, known, parse(image), sources)
 
 

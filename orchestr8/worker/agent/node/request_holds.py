@@ -2,8 +2,8 @@
 
 A Service is held while its EndpointSlices are marked, or while another Service's mark or a lease of the leader covers
 it. A mark counts until the Service rules without it are loaded, so that no released request meets an outdated rule.
-Every hold expires on this node's clock, and in the proxy too, in case the worker stops. The proxy's hold_map.lua
-describes the files.
+Every hold expires on this node's clock, and in the proxy too, in case the worker stops. Only that of a sleeping Service
+lasts until it has woken. The proxy's hold_map.lua describes the files.
 """
 
 from __future__ import annotations
@@ -16,12 +16,14 @@ import trio
 
 from orchestr8 import limits
 from orchestr8.api.network.request_holds import (
+    DORMANT,
     HOLD_SECONDS_MAX,
     Hold,
     ServiceName,
     dependent_holds,
     held_services,
     service_name,
+    sleep_marks,
 )
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.well_known import PROXY_LABEL
@@ -68,6 +70,7 @@ class RequestHolds:
         self._ended_marks: list[tuple[str, str]] = []  # leases that last until all nodes have the new rules
         self._woken = Wakeup()
         self._loaded_marks: Mapping[_Mark, Hold] = {}
+        self._loaded_dormant = set[ServiceName]()
         self._mark_leases: dict[tuple[_Mark, str], _Lease] = {}  # by the mark and its start
         self._leases: dict[tuple[str, str], _Lease] = {}  # by namespace and holder
         self._watch_ends: dict[ServiceName, float] = {}
@@ -78,8 +81,9 @@ class RequestHolds:
 
     def rules_loaded(self, assignments: Assignments) -> None:
         """Record that the kernel has the Service rules for these assignments."""
-        if (marks := _marks(assignments)) != self._loaded_marks:
-            self._loaded_marks = marks
+        dormant = {name for name, mark in sleep_marks(assignments.slices()).items() if mark == DORMANT}
+        if (marks := _marks(assignments)) != self._loaded_marks or dormant != self._loaded_dormant:
+            self._loaded_marks, self._loaded_dormant = marks, dormant
             self._woken.set()
 
     async def run(self) -> None:
@@ -93,21 +97,22 @@ class RequestHolds:
 
     async def _write_holds(self, nursery: trio.Nursery) -> None:
         while True:
-            text = self._text(self._current_holds())
+            timed = self._text(self._current_holds())
+            text = timed + self._sleep_text()
             while self._ended_marks:
                 nursery.start_soon(self._end_after_rules, *self._ended_marks.pop())
             self._written = {uid: self._written[uid] for uid in self._proxies() if uid in self._written}
             for uid in self._proxies():
                 if self._written.get(uid) != text and await self._host.write_proxy_holds(uid, text):
                     self._written[uid] = text
-            is_idle = not text and self._written.keys() >= set(self._proxies())
+            is_idle = not timed and self._written.keys() >= set(self._proxies())
             ends = (each.end for each in self._leases.values())
             next_end = min(ends, default=math.inf) - self._clock.monotonic_seconds()
             with trio.move_on_after(math.inf if is_idle else max(0.0, min(next_end, _REFRESH_SECONDS))):
                 await self._woken.wait()
 
     def _proxies(self) -> list[str]:
-        return [uid for uid, pod in self._assignments().pods().items() if _is_proxy(pod)]
+        return proxy_uids(self._assignments())
 
     def _current_holds(self) -> dict[ServiceName, float]:
         """Return when the hold of each held Service ends, and forget everything that has ended."""
@@ -158,6 +163,11 @@ class RequestHolds:
             lines.append(" ".join(filter(None, words)) + "\n")
         return "".join(lines)
 
+    def _sleep_text(self) -> str:
+        marks = sleep_marks(self._assignments().slices()) | dict.fromkeys(self._loaded_dormant, DORMANT)
+        cluster_ips = self._cluster_ips() if marks else {}
+        return "".join(f"{cluster_ips[name]} {name[0]} {marks[name]}\n" for name in sorted(marks.keys() & cluster_ips))
+
     async def _answer(self, params: HoldParams) -> HoldState:
         now = self._clock.monotonic_seconds()
         if params.holder:
@@ -195,6 +205,10 @@ def _marks(assignments: Assignments) -> dict[_Mark, Hold]:
         **{_Mark(*name, is_for_dependents=False): Hold(since, (name[1],)) for name, since in own.items()},
         **{_Mark(*name, is_for_dependents=True): hold for name, hold in dependent.items()},
     }
+
+
+def proxy_uids(assignments: Assignments) -> list[str]:
+    return [uid for uid, pod in assignments.pods().items() if _is_proxy(pod)]
 
 
 def _is_proxy(pod: Pod) -> bool:

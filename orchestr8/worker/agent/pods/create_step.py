@@ -24,7 +24,7 @@ from orchestr8.worker.agent.context import AgentContext
 from orchestr8.worker.agent.environment import ConfigMissing, environment, service_links
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from orchestr8.worker.agent.images.manager import ImageManager, ImageNeverPulled
-from orchestr8.worker.agent.images.tag_updates import resolve_for_pod
+from orchestr8.worker.agent.images.tag_updates import resolve_with
 from orchestr8.worker.agent.outbox import RecordPodEvent
 from orchestr8.worker.agent.pods import backoff, container_order, container_steps, decision, docker_compatibility
 from orchestr8.worker.agent.pods.container_devices import prepare_devices
@@ -254,7 +254,8 @@ class ImageStep:
                 ids = tuple(dict.fromkeys(filter(None, (image.id, image.digest, *digests))))
                 check = await self.store.health_check(image)
                 is_ambiguous = step.policy == "Always" and len(ids) > 2 and "@" not in step.image  # multi-architecture
-                newest = is_ambiguous and await resolve_for_pod(self.store, self.assignments(), pod, step.image)
+                known = self.assignments()
+                newest = is_ambiguous and await resolve_with(self.store, known, known.pull_secrets(pod), step.image)
                 report = inspection.ImageReport(
                     ids=ids[:_REPORTED_MAX],
                     volumes=image.volumes[:_REPORTED_MAX],

@@ -7,11 +7,13 @@ from __future__ import annotations
 
 import datetime as dt
 from collections.abc import Awaitable, Callable, Mapping
-from contextlib import suppress
+from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass
+from typing import TypeVar
 
 import trio
 
+from orchestr8.api.pods.pod import Pod
 from orchestr8.errors import BadRequest, NotFound, Orchestr8Error, Unavailable
 from orchestr8.rpc.methods import ReplyStream, TypedStream
 from orchestr8.rpc.methods import workers as worker_rpc
@@ -33,6 +35,8 @@ from orchestr8.worker.runtime.base import (
     RuntimeFailed,
 )
 
+_Params = TypeVar("_Params", bound=worker_rpc.AttachParams | worker_rpc.ForwardParams)
+_Stream = TypeVar("_Stream")
 _ProcessStream = TypedStream[worker_rpc.ProcessOutput, worker_rpc.ProcessInput]
 
 _LAST_OUTPUT_SECONDS = 3.0  # lets a client that piped in a script receive the script's output
@@ -46,14 +50,26 @@ def pod_stream_service(
     tasks: Mapping[str, PodTask],
     clock: Clock,
     wait_for_adoption: Callable[[], Awaitable[None]],
+    session: Callable[[Pod], AbstractContextManager[None]],
 ) -> RpcService:
-    """Return the RPC service for pod streams."""
+    """Return the RPC service for pod streams. ``session`` surrounds each stream that uses a pod's processes."""
     handlers = _PodStreams(runtime, network, tasks, clock, wait_for_adoption)
+
+    def using_pod(
+        handler: Callable[[_Params, _Stream], Awaitable[None]],
+    ) -> Callable[[_Params, _Stream], Awaitable[None]]:
+        async def handle(request: _Params, stream: _Stream) -> None:
+            await wait_for_adoption()
+            with session(task.pod) if (task := tasks.get(request.uid)) else nullcontext():
+                await handler(request, stream)
+
+        return handle
+
     return RpcService(
         worker_rpc.POD_LOGS.streamed_by(handlers.logs),
-        worker_rpc.POD_EXEC.streamed_by(handlers.exec),
-        worker_rpc.POD_ATTACH.streamed_by(handlers.attach),
-        worker_rpc.POD_PORT_FORWARD.streamed_by(handlers.port_forward),
+        worker_rpc.POD_EXEC.streamed_by(using_pod(handlers.exec)),
+        worker_rpc.POD_ATTACH.streamed_by(using_pod(handlers.attach)),
+        worker_rpc.POD_PORT_FORWARD.streamed_by(using_pod(handlers.port_forward)),
     )
 
 

@@ -10,14 +10,15 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Mapping
+from ipaddress import ip_address
 from typing import Any
 
 import msgspec
 import trio
 
 from orchestr8.logs import get_logger
-from orchestr8.worker.network import nft_table
-from orchestr8.worker.network.base import NetworkFailed, NodeRoute, ProxyPort
+from orchestr8.worker.network import netfilter, nft_table
+from orchestr8.worker.network.base import NetworkFailed, NodeRoute, ProxyPort, ServiceClient
 from orchestr8.worker.network.commands import CommandRunner
 from orchestr8.worker.network.nft_table import parse_table
 from orchestr8.worker.network.pod_links import link_name
@@ -81,6 +82,15 @@ class ServiceLoader:
                 continue  # this is called again after the link is created
             except OSError as error:
                 get_logger().warning("cannot make a host port reachable at 127.0.0.1", pod_uid=uid, why=error.strerror)
+
+    def clients(self) -> list[ServiceClient]:
+        return [
+            ServiceClient(str(ip_address(key[: len(key) // 2])), str(ip_address(key[len(key) // 2 :])), is_waiting)
+            for table in self._tables.values()
+            for name, is_waiting in ((ruleset.CLIENTS, False), (ruleset.WAITING_CLIENTS, True))
+            if name in table.sets
+            for key in netfilter.set_keys(table.family, table.label, name)
+        ]
 
     async def remove(self) -> None:
         async with self._lock:
@@ -148,7 +158,7 @@ class ServiceLoader:
 
     async def _read_affinity(self, table: nft_table.NftTable) -> dict[str, tuple[str, ...]]:
         """Return the current session affinity entries, so that the new table can keep them."""
-        sets = {name for name, each in table.sets.items() if each.dynamic}
+        sets = {name for name, each in table.sets.items() if each.dynamic} - {ruleset.CLIENTS, ruleset.WAITING_CLIENTS}
         text = await self._commands.list_nft_table(table.family, table.label, "-j") if sets else None
         if text is None:
             return {}

@@ -16,6 +16,7 @@ import msgspec
 from orchestr8.api.network import load_balancer as balancer
 from orchestr8.api.network import service as api
 from orchestr8.api.network.dns_service import DNS_SERVICE
+from orchestr8.api.network.request_holds import sleep_marks
 from orchestr8.api.network.reservations import API_SERVICE, HostReservations
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.well_known import ALL_PORTS
@@ -158,6 +159,8 @@ def _translate_service(service: api.Service, slices: Slices, node: LocalNode, re
     name, ports = f"{service.metadata.namespace}/{service.metadata.name}", tuple[ProxyPort, ...]()
     with ErrorBoundary("the translation of a Service", lambda why: report(f"Service {name}: {why}"), service=name):
         ports = tuple(_service_ports(service, slices, node))
+        for mark in sleep_marks(slices).values():
+            ports = tuple(msgspec.structs.replace(each, sleep=mark) for each in ports)
     return ServiceTranslation(service, slices, ports)
 
 

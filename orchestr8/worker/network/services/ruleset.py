@@ -14,6 +14,9 @@ address, which may be ambiguous there.
 
 The node can also reach host ports at 127.0.0.1. This requires route_localnet on the pod's link (loader.py), so a rule
 drops the pod's own packets to or from loopback addresses. The kernel has no equivalent for ::1.
+
+Two sets record the clients of the Services that may sleep. A packet for a sleeping one is dropped before it has a
+conntrack entry, so its retransmission is translated afresh, and meets the network policies like any other.
 """
 
 from __future__ import annotations
@@ -25,12 +28,15 @@ from functools import lru_cache
 
 import msgspec
 
+from orchestr8.api.network.request_holds import DORMANT, WATCHED
 from orchestr8.util.addresses import parse_network
 from orchestr8.worker.network.base import ANY_PROTOCOL, Backend, NodeRoute, ProxyPort
 from orchestr8.worker.network.ipam import node_address
 from orchestr8.worker.network.nft_table import Family, NftChain, NftSet, NftTable
 from orchestr8.worker.network.pod_links import LINK_PREFIX
 
+CLIENTS, WAITING_CLIENTS = "clients", "waiting"  # sets of a source address and a cluster IP
+_TIMEOUT = "timeout 1500ms"  # of their elements; it outlasts the worker's polls
 _MARK = "0x4000"
 # The kernel lists protocols by number, and the listing is compared with the table.
 _NUMBERS = {"tcp": 6, "udp": 17, "sctp": 132}
@@ -90,7 +96,25 @@ def service_table(parts: RulesByPort, local: LocalAddresses, routes: tuple[NodeR
         "hairpin": NftSet("set", f"type {kind} . {kind}", elements.get("hairpin", {})),
         "cluster": NftSet("set", f"type {kind}; flags interval", elements["cluster"]),
     }
+    if WATCHED in elements or DORMANT in elements:
+        clients = NftSet("set", f"type {kind} . {kind}; size 65535; flags dynamic,timeout", dynamic=True)
+        shared |= {each: NftSet("set", f"type {kind}", elements.get(each, {})) for each in (WATCHED, DORMANT)}
+        shared |= {CLIENTS: clients, WAITING_CLIENTS: clients}
+        for name, rules in _sleep_rules(local.family).items():
+            chains[name] = msgspec.structs.replace(chains[name], rules=(*rules, *chains[name].rules))
     return NftTable(local.family, chains, {**shared, **sets})
+
+
+def _sleep_rules(ip: Family) -> dict[str, tuple[str, ...]]:
+    """Return the rules that begin some chains. The drop has a rule of its own, because a full set ends a rule."""
+    source, target = f"ct original {ip} saddr", f"ct original {ip} daddr"
+    return {
+        "c_services": (
+            f"{ip} daddr @{DORMANT} update @{WAITING_CLIENTS} {{ {ip} saddr . {ip} daddr {_TIMEOUT} }}",
+            f"{ip} daddr @{DORMANT} drop",
+        ),
+        "c_noep_forward": (f"{target} @{WATCHED} update @{CLIENTS} {{ {source} . {target} {_TIMEOUT} }}",),
+    }
 
 
 def _cluster_networks(local: LocalAddresses, routes: tuple[NodeRoute, ...]) -> list[str]:
@@ -177,8 +201,12 @@ def _base_chains(local: LocalAddresses, overlay_source_rules: tuple[str, ...]) -
 
 
 def _fragment(port: ProxyPort, local: LocalAddresses) -> PortRules:
-    if port.protocol == ANY_PROTOCOL:
-        return _all_ports_fragment(port)
+    rules = _all_ports_fragment(port) if port.protocol == ANY_PROTOCOL else _port_fragment(port, local)
+    marked = {port.sleep: {port.cluster_ip: ""}} if port.sleep else {}
+    return PortRules(rules.chains, rules.sets, {**rules.elements, **marked})
+
+
+def _port_fragment(port: ProxyPort, local: LocalAddresses) -> PortRules:
     chains: dict[str, NftChain] = {}
     sets: dict[str, NftSet] = {}
     elements: dict[str, dict[str, str]] = {}

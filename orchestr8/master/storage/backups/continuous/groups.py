@@ -17,7 +17,7 @@ from orchestr8.master.storage.listing import BoundClaim
 from orchestr8.master.volume_rules.backup_target import read_target
 from orchestr8.master.volume_rules.exposure import is_continuous
 from orchestr8.master.volume_rules.matching import node_holding
-from orchestr8.master.volume_rules.volume_backups import claim_of, status_in
+from orchestr8.master.volume_rules.volume_backups import claim_of, status_in, unsaved_stop
 from orchestr8.store.view import View
 from orchestr8.util.clock import past_time
 
@@ -26,12 +26,16 @@ _MEMBERS_MAX = 64  # a larger group is split, which bounds its pause
 
 
 class WatchedVolume(NamedTuple):
-    """A volume that has its first backup. ``saved_at`` is when the target last had exactly its data."""
+    """A volume that has its first backup. ``saved_at`` is when the target last had exactly its data.
+
+    ``stopped_at`` is when its application fell asleep, if that was later.
+    """
 
     bound: BoundClaim
     status: VolumeBackupStatus
     watch: ChangeWatch
     saved_at: dt.datetime
+    stopped_at: dt.datetime | None = None
 
     @property
     def name(self) -> str:
@@ -66,6 +70,8 @@ def due_at(group: Group, now: dt.datetime) -> dt.datetime | None:
 
     A backup of one volume alone does not delay the others.
     """
+    if stops := [each.stopped_at for each in group if each.stopped_at]:
+        return max(stops)
     changed = [past_time(each.saved_at, now) for each in group if each.watch.unsaved_since is not None]
     if not changed:
         return None
@@ -92,7 +98,8 @@ def _watched_volumes(view: View) -> Iterator[WatchedVolume]:
         if target and claim and node and claim.status.phase == "Bound" and is_continuous(view, volume, claim):
             status = status_in(target, volume)
             if status.last is not None and (watch := watch_of(status)) is not None:
-                yield WatchedVolume(BoundClaim(claim, volume, node), status, watch, max(status.last.at, watch.at))
+                saved_at, stopped_at = max(status.last.at, watch.at), unsaved_stop(view, claim, status)
+                yield WatchedVolume(BoundClaim(claim, volume, node), status, watch, saved_at, stopped_at)
 
 
 def _connect(view: View, namespace: str, volumes: Sequence[WatchedVolume]) -> Iterator[list[WatchedVolume]]:

@@ -154,7 +154,7 @@ def _with_result(
 ) -> VolumeBackupStatus:
     result, watch = outcome.results[volume.name], watch_of(status)
     if watch is None or (result.version == watch.version and watch.unsaved_since is None and not result.has_moved):
-        return status
+        return replace(status, watch=replace(watch, at=outcome.at)) if watch and volume.stopped_at else status
     if (backup := result.backup) is not None:
         last = CompletedBackup(
             id=backup.id, at=outcome.at, size_bytes=backup.size_bytes, node=volume.node, is_continuous=True

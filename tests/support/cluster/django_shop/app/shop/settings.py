@@ -18,7 +18,7 @@ DATABASES = {
         "CONN_MAX_AGE": None,
     }
 }
-ALLOWED_HOSTS = ["shop.lab"]
+ALLOWED_HOSTS = ["shop.lab", os.environ.get("ORCHESTR8_COPY_HOST", "")]
 DEFAULT_AUTO_FIELD = "django.db.models.AutoField"
 INSTALLED_APPS = ["shop"]
 LOGGING_CONFIG = None  # errors then go to standard error

@@ -1,9 +1,10 @@
-"""Remember the options of rehearsals and previews on an application's workloads. Pure."""
+"""Remember the options of rehearsals, previews and sleep on an application's workloads. Pure."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 
+from orchestr8.api.workloads.sleep import SLEEP_AFTER
 from orchestr8.applications.calls import recorded_calls
 from orchestr8.applications.objects import (
     CALLS,
@@ -23,9 +24,14 @@ def recorded_rehearsal(workloads: Iterable[Document]) -> tuple[bool, tuple[str, 
     return found.get(REHEARSE) == "true", tuple(found.get(REHEARSE_PATHS, "").split()[:REHEARSED_PATHS_MAX])
 
 
-def record_rehearsal(workload: Document, app: DeployOptions, live: Collection[Document]) -> None:
+def recorded_sleep(workloads: Iterable[Document]) -> str:
+    return next(filter(None, (annotations_of(each).get(SLEEP_AFTER) for each in workloads)), "")
+
+
+def record_options(workload: Document, app: DeployOptions, live: Collection[Document]) -> None:
     """An omitted option keeps its value from the ``live`` workloads."""
     is_on, paths = recorded_rehearsal(live)
+    set_annotation(workload, SLEEP_AFTER, recorded_sleep(live) if app.sleep_after is None else app.sleep_after)
     set_annotation(workload, CALLS, " ".join(recorded_calls(live) if app.calls is None else app.calls))
     set_annotation(workload, REHEARSE, "true" if (is_on if app.rehearse is None else app.rehearse) else "")
     set_annotation(workload, REHEARSE_PATHS, " ".join(paths if app.rehearse_paths is None else app.rehearse_paths))
