@@ -114,8 +114,8 @@ bench-api: venv packages bench-packages kubernetes-server
 	$(BIN)/python -m tests.bench.api $(BENCH_OPTIONS)
 
 bench: venv packages bench-packages test-packages install-packages .tmp/django \
-       $(if $(findstring fleet,$(ONLY)),fleet-packages)
-	$(BIN)/python -m tests.bench $(BENCH_OPTIONS)
+       $(if $(findstring fleet,$(ONLY))$(findstring everything,$(ONLY)),fleet-packages)
+	$(BIN)/python -m tests.bench $(BENCH_OPTIONS) $(if $(COMMANDS),--commands '$(COMMANDS)')
 
 bench-node: venv packages bench-packages
 	$(BIN)/python -m tests.bench.node $(BENCH_OPTIONS)
@@ -131,7 +131,7 @@ bench-release: venv packages install-packages .tmp/pinned-libraries
 	$(BIN)/python -m tests.bench.release $(if $(QUICK),--quick)
 
 bench-ui: venv
-	@.ci/packages chromium fonts-dejavu-core
+	@.ci/packages chromium chromium-headless-shell fonts-dejavu-core
 	$(BIN)/python -m tests.bench.dashboard $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY))
 
 screenshots: venv packages .tmp/fonts

@@ -6,7 +6,7 @@ Requires root, the Debian packages listed in the Makefile, and an otherwise idle
 Prints a table and writes JSON. Missed targets and failed measurements are reported, not asserted. Parts: decisions,
 store, bounds, idle, pods, restart, leader, worker, api, release, recovery, rehearsal. The parts `year` and
 `fleet-year` run only when they are named, and take about an hour each. So do the parts of volumes/space.py, which
-`volumes` selects together.
+`volumes` selects together, and `everything`, which times all commands and pages, or those in ``--commands``.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from pathlib import Path
 
 from tests.bench import bounds, decisions, etcd, failover, idle, machine, pods, recovery, rehearsal, writes
 from tests.bench.client import Way
+from tests.bench.everything import rounds
 from tests.bench.run import Run, parts_of
 from tests.bench.volumes import space
 from tests.bench.year import weeks
@@ -121,8 +122,9 @@ def main() -> int:
     parser.add_argument("--quick", action="store_true", help="few repetitions: to see that all of it works")
     parser.add_argument("--only", default=",".join(_PARTS), help="parts to measure, separated by commas")
     parser.add_argument("--database-mib", type=int, help="size of the database that is recovered, rehearsed or copied")
+    parser.add_argument("--commands", default="", help="commands that `everything` times, separated by commas")
     options = parser.parse_args()
-    only = parts_of(options.only, (*_PARTS, "year", "fleet-year", "volumes", *space.PARTS))
+    only = parts_of(options.only, (*_PARTS, "year", "fleet-year", "everything", "volumes", *space.PARTS))
     run = Suite([*only, *(space.PARTS if "volumes" in only else ())], _QUICK if options.quick else Length())
     without_a_cluster(run)
     if run.wants(*_WITH_WORKERS, *_WITH_MASTERS_ONLY):
@@ -142,6 +144,8 @@ def main() -> int:
     run.part("year", lambda: weeks.measure(weeks.SHORT if options.quick else weeks.FULL))
     with_fleet = replace(weeks.WITH_FLEET, weeks=10, warm_up_weeks=6) if options.quick else weeks.WITH_FLEET
     run.part("fleet-year", lambda: weeks.measure(with_fleet))
+    commands = [each for each in options.commands.split(",") if each]
+    run.part("everything", lambda: rounds.measure(commands, run.report_failure))
     return run.finish(options.output)
 
 

@@ -2,7 +2,8 @@
 
 Runs one real master on 127.0.0.1 with 5,000 running pods on 50 hollow nodes, and Chromium on the same machine. Each
 visit uses a new profile with an empty cache and logs in with a login link. A second master has 100 applications in one
-namespace, and every page and every tab of an application is measured with them.
+namespace, and every page and every tab of an application is measured with them. Those visits use the headless shell:
+a new profile of the whole browser opens a window, whose address bar takes as much CPU time as a page, at the same time.
 """
 
 from __future__ import annotations
@@ -11,9 +12,12 @@ import argparse
 import re
 import sys
 import time
+from collections.abc import Callable
 from contextlib import closing
+from functools import partial
 from itertools import count
 from pathlib import Path
+from typing import NamedTuple
 
 from playwright.sync_api import Browser
 
@@ -52,6 +56,16 @@ _REQUESTS = "performance.getEntriesByType('resource').map((each) => new URL(each
 _BYTES = "performance.getEntries().reduce((sum, each) => sum + (each.transferSize ?? 0), 0)"
 _numbers = count()
 
+Links = Callable[[str], str]  # returns a new login link for a page
+
+
+class PageTimes(NamedTuple):
+    """The time until a page has its content, and the requests of its first visit."""
+
+    first_ms: float
+    reload_ms: float
+    details: dict[str, int]
+
 
 def measure(nodes: int, browsers: int, rounds: int, seconds: float) -> list[Figure]:
     with (
@@ -66,7 +80,7 @@ def measure(nodes: int, browsers: int, rounds: int, seconds: float) -> list[Figu
             figures += _lists(master, browser, rounds, pods)
             alone = [_processor_percent(master, seconds, changes) for changes in (False, True)]
             for number in range(browsers):
-                _visit(master, browser, ("problems", "workloads")[number % 2])
+                _visit(browser, _links(master), ("problems", "workloads")[number % 2])
             for changes, without in zip((False, True), alone, strict=True):
                 name = f"{browsers} browsers, {pods}, {'a pod changes each second' if changes else 'idle'}: master"
                 added = _processor_percent(master, seconds, changes) - without
@@ -82,30 +96,45 @@ def measure_applications(applications: int, rounds: int) -> list[Figure]:
     ):
         until("all nodes have registered", hollow.count_settled, holds=lambda settled: settled == 3)
         _create_applications(master, applications)
-        with chromium() as browser:
-            first = _visit(master, browser, "apps/default/app-0").page
-            tabs = [f"apps/default/app-0?tab={each.lower()}" for each in first.get_by_role("tab").all_inner_texts()]
-            first.context.close()
-            # The pages without a key of their own need an object.
-            names = re.findall(r'page\("([\w-]+)", "[^"]*", "', _PAGE_LIST.read_text())
-            pages = [*(f"{each}?namespace=default" for each in names), "workloads/default/deployment/app-0", *tabs]
-            figures = [_page_figure(master, browser, each, rounds, applications) for each in pages]
+        links = _links(master)
+        with chromium(whole=False) as browser:
+            visits = {
+                name: [time_page(browser, links, name) for _ in range(rounds)]
+                for name in list_pages(browser, links, "app-0")
+            }
+    figures = [
+        Figure(
+            f"page {name}, {applications} applications",
+            "ms",
+            [each.first_ms for each in own],
+            1_000,
+            beside=[Series("reloaded", [each.reload_ms for each in own])],
+            details=own[-1].details,
+        )
+        for name, own in visits.items()
+    ]
     return sorted(figures, key=lambda each: -each.judged_value)
 
 
-def _page_figure(master: LoneMaster, browser: Browser, name: str, rounds: int, applications: int) -> Figure:
-    times, reloads, details = [], [], {}
-    for _ in range(rounds):
-        page = _visit(master, browser, name).page
-        times.append(page.evaluate(_COMPLETE))
-        paths = page.evaluate(_REQUESTS)
-        files = sum(each.endswith((".js", ".css", ".svg")) for each in paths)
-        details = {"files": files, "API requests": len(paths) - files, "KB": round(page.evaluate(_BYTES) / 1000)}
-        page.reload()
-        reloads.append(page.evaluate(_COMPLETE))
-        page.context.close()
-    title = f"page {name.removesuffix('?namespace=default')}, {applications} applications"
-    return Figure(title, "ms", times, 1_000, beside=[Series("reloaded", reloads)], details=details)
+def list_pages(browser: Browser, links: Links, application: str) -> list[str]:
+    """Return every page of the namespace `default`, and every tab of one of its applications."""
+    first = _visit(browser, links, f"apps/default/{application}").page
+    tabs = [f"apps/default/{application}?tab={each.lower()}" for each in first.get_by_role("tab").all_inner_texts()]
+    first.context.close()
+    # The pages without a key of their own need an object.
+    names = re.findall(r'page\("([\w-]+)", "[^"]*", "', _PAGE_LIST.read_text())
+    return [*(f"{each}?namespace=default" for each in names), f"workloads/default/deployment/{application}", *tabs]
+
+
+def time_page(browser: Browser, links: Links, name: str) -> PageTimes:
+    page = _visit(browser, links, name).page
+    first_ms, paths = page.evaluate(_COMPLETE), page.evaluate(_REQUESTS)
+    files = sum(each.endswith((".js", ".css", ".svg")) for each in paths)
+    details = {"files": files, "API requests": len(paths) - files, "KB": round(page.evaluate(_BYTES) / 1000)}
+    page.reload()
+    reload_ms = page.evaluate(_COMPLETE)
+    page.context.close()
+    return PageTimes(first_ms, reload_ms, details)
 
 
 def _create_applications(master: LoneMaster, count: int) -> None:
@@ -128,7 +157,7 @@ def _create_applications(master: LoneMaster, count: int) -> None:
 def _first_page(master: LoneMaster, browser: Browser, rounds: int, pods: str) -> list[Figure]:
     visits, delays = [], []
     for _ in range(rounds):
-        page = _visit(master, browser, "problems").page
+        page = _visit(browser, _links(master), "problems").page
         page.wait_for_timeout(1_000)
         visits.append([page.evaluate(each) for each in ("drawn", f"{_BYTES} / 1000", "shift")])
         tile = "document.querySelector('.tiles > :nth-child(3)').textContent"
@@ -147,7 +176,7 @@ def _first_page(master: LoneMaster, browser: Browser, rounds: int, pods: str) ->
 def _lists(master: LoneMaster, browser: Browser, rounds: int, pods: str) -> list[Figure]:
     figures = []
     for name in ("workloads", "pod", "nodes"):
-        page = _visit(master, browser, name).page
+        page = _visit(browser, _links(master), name).page
         page.wait_for_timeout(1_000)
         figures += [
             Figure(f"page {name} drawn, {pods}", "ms", [page.evaluate("drawn")]),
@@ -170,10 +199,14 @@ def _delay_ms(master: LoneMaster, page) -> float:
     return page.evaluate("changed") - 1000 * started
 
 
-def _visit(master: LoneMaster, browser: Browser, page: str) -> Tab:
+def _links(master: LoneMaster) -> Links:
+    return partial(login_link, master.api(), master.server)
+
+
+def _visit(browser: Browser, links: Links, page: str) -> Tab:
     profile = new_profile(browser)
     profile.add_init_script(_RECORD)
-    tab = Tab(profile, login_link(master.api(), master.server, page))
+    tab = Tab(profile, links(page))
     tab.wait_drawn()
     return tab
 

@@ -68,6 +68,10 @@ class Run:
         self._took[name] = {"seconds": round(seconds, 1), "before": busyness}
         print(f"{seconds:.0f} s {self._failed.get(name, '')}", file=sys.stderr, flush=True)
 
+    def report_failure(self, what: str, why: str) -> None:
+        """Record that one measurement failed, in a part that continues."""
+        self._failed[what] = why
+
     def cluster(self, what: str, measure: Callable[[], list[str]]) -> None:
         """Call ``measure``, which runs several parts on a shared cluster and returns any leaked resources."""
         try:
