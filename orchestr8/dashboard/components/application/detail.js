@@ -8,8 +8,22 @@ import { rollBackApplicationButton } from "../past/buttons.js";
 import { targetOf } from "../past/request.js";
 import { activityPanel } from "./activity.js";
 import { LiveApplication } from "./live.js";
-import { overviewTab } from "./overview.js";
 import { APPLICATION } from "./summary.js";
+
+// Each function loads the code of a tab, and resolves to its `draw(app, page)`. A visit loads only the tab that it shows.
+const TABS = {
+  Overview: async () => (await import("./overview.js")).overviewTab,
+  Releases: async () => (await import("./releases.js")).releasesTab,
+  Timeline: async () => {
+    const { pastTimeline } = await import("../past/timeline.js");
+    return (app, page) => pastTimeline(page, targetOf(app));
+  },
+  Logs: async () => (await import("./logs.js")).logsTab,
+  Variables: async () => (await import("./variables.js")).variablesTab,
+  Domains: async () => (await import("./domains.js")).domainsTab,
+  Databases: async () => (await import("./data.js")).databasesTab,
+  Backups: async () => (await import("./data.js")).backupsTab,
+};
 
 /** @param {Page} page */
 export default async function (page) {
@@ -19,8 +33,10 @@ export default async function (page) {
   const instead = [" See ", h("a", { href: href("workloads", { namespace }) }, "Workloads"), " instead."];
   page.title(name, h("a", { href: href("apps") }, "Applications"), `in ${namespace}`);
   page.command(`orchestr8 describe ${named(app)}`);
+  const first = Object.keys(TABS).find((label) => label.toLowerCase() === page.query.get("tab")) ?? "Overview";
   try {
-    await app.follow(page);
+    // The tab's code loads while the application is read. If that fails, the tab reports it.
+    await Promise.all([app.follow(page), TABS[first]().catch(() => {})]);
   } catch (error) {
     if (error.status !== 403) throw error;
     return notice("warn", `You do not have permission to list applications in ${namespace}.`, instead);
@@ -39,25 +55,14 @@ export default async function (page) {
     rollBackApplicationButton(app),
     deleteButton(app),
   );
-  // Only the first tab is loaded with the page.
-  const all = {
-    Overview: () => overviewTab(app, page),
-    Releases: async () => (await import("./releases.js")).releasesTab(app, page),
-    Timeline: async () => (await import("../past/timeline.js")).pastTimeline(page, targetOf(app)),
-    Logs: async () => (await import("./logs.js")).logsTab(app, page),
-    Variables: async () => (await import("./variables.js")).variablesTab(app),
-    Domains: async () => (await import("./domains.js")).domainsTab(app, page),
-    Databases: async () => (await import("./data.js")).databasesTab(app, page),
-    Backups: async () => (await import("./data.js")).backupsTab(app, page),
-  };
-  return [
+  return Promise.all([
     activityPanel(app, page),
-    await problemsOf(page, (subject) => subject.namespace === namespace && isPart(app, subject)),
+    problemsOf(page, (subject) => subject.namespace === namespace && isPart(app, subject)),
     tabs(
-      Object.entries(all).map(([label, draw]) => ({ label, draw })),
+      Object.entries(TABS).map(([label, load]) => ({ label, draw: async () => (await load())(app, page) })),
       page,
     ),
-  ];
+  ]);
 }
 
 function deleteButton(app) {

@@ -2,15 +2,15 @@
 
 import { empty, field, fill, h } from "../../lib/ui.js";
 import { select } from "../inputs.js";
+import { logView } from "../log_view.js";
+import { requestLog } from "../request_log.js";
 import { referenceOf } from "./live.js";
 
 const PROJECT = "compose.orchestr8.io/project";
 const VIEWS = { "": "Output", requests: "Requests" };
 
 /** @param {Page} page */
-export async function logsTab(app, page) {
-  // The other tabs must not wait for these modules.
-  const [{ logView }, { requestLog }] = await Promise.all([import("../log_view.js"), import("../request_log.js")]);
+export function logsTab(app, page) {
   const { namespace, name } = app.metadata;
   const references = () => [...new Set([...app.workloads, ...app.databases].map(referenceOf))];
   const hasSite = () => app.status.urls?.length > 0;
