@@ -31,6 +31,7 @@ from orchestr8.pki import bearer_tokens, ca
 from orchestr8.pki.authorities import Step
 from orchestr8.rpc.methods import Params, Response, RpcStream, StreamOpener
 from orchestr8.rpc.methods.workers import PKI_TRUST, TrustParams
+from orchestr8.util.retries import poll_pause
 
 _ROUND_SECONDS = 1.0
 _NODE_SECONDS = 15.0  # a node first renews the tokens of all its pods
@@ -38,15 +39,18 @@ _NODE_SECONDS = 15.0  # a node first renews the tokens of all its pods
 
 async def run_rotations(keeper: TrustKeeper, sessions: StreamOpener) -> None:
     """Drive each rotation to completion, until cancelled."""
+    previous, changed_at = None, 0.0
     while True:
         since, running = keeper.store.revision, trust_record.read(keeper.store.view()).rotation
+        if running != previous:
+            previous, changed_at = running, trio.current_time()
         is_idle = running is None or running.finished_at is not None
         if running is not None and not is_idle:
             try:
                 await _round(keeper, sessions, running)
             except Orchestr8Error as error:
                 get_logger().warning("the CA rotation is blocked", why=str(error))
-        with trio.move_on_after(math.inf if is_idle else _ROUND_SECONDS):
+        with trio.move_on_after(math.inf if is_idle else poll_pause(trio.current_time() - changed_at, _ROUND_SECONDS)):
             await object_watch.wait_changed(keeper.store, trust_record.KEY, since)
 
 
@@ -88,6 +92,9 @@ async def _round(keeper: TrustKeeper, sessions: StreamOpener, running: Rotation)
     answers = _master_results(masters, running)
     # Masters must confirm first, because a node may get its certificates and tokens from any of them.
     if all(answers.get(each.title) == "" or each.name in running.shut_out for each in behind if each.role == MASTER):
+        # The nodes wait for the controller that publishes ca.crt. It last ran when the record reached this step, which
+        # was before this master had adopted the step, so only this write makes it publish the current CAs.
+        await _record_answers(keeper, running, answers)
         wanted = TrustParams(
             ca_pem=own.bundle_pem, signer=own.signer.name, key_id=bearer_tokens.key_id(own.signer.key.public_key())
         )

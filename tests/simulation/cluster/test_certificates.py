@@ -18,6 +18,7 @@ from orchestr8.backup.restore import RestoreStep, VerifiedDump, put_in_place
 from orchestr8.master.access import trust_record
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import ClientCertificate, Query, Request, Response, StreamResponse
+from orchestr8.master.trust.keeper import TrustKeeper
 from orchestr8.pki import ca, certificates
 from orchestr8.pki.authorities import Authorities, Step
 from orchestr8.store.state import State
@@ -190,6 +191,26 @@ async def test_rotation_survives_a_leader_crash_at_any_step(autojump_clock: Mock
         await rotation_when(world, lambda each: each["finished"])
         (newest,) = {each.current.fingerprint for each in own(world)}
         assert newest != authority().fingerprint and (newest == first) == (step != Step.TRUST)
+
+
+async def test_no_pod_is_reported_as_outdated_in_a_healthy_cluster(autojump_clock: MockClock, monkeypatch) -> None:
+    adopt, problems = TrustKeeper.adopt, set()
+
+    async def adopt_after_the_controllers(keeper: TrustKeeper, newer: Authorities) -> None:
+        await trio.sleep(0.5)  # a real disk is slower than the controller that publishes ca.crt
+        await adopt(keeper, newer)
+
+    def has_finished() -> bool:
+        rotation = trust_record.read(world.stores()[0].view()).rotation
+        problems.update(rotation.problems.values() if rotation else ())
+        return rotation is not None and rotation.finished_at is not None
+
+    monkeypatch.setattr(TrustKeeper, "adopt", adopt_after_the_controllers)
+    async with world_of(1) as world:
+        await with_pods(world)
+        await done(world, "POST", f"{CERTIFICATES}/rotate", {"overlapSeconds": 0})
+        await until(has_finished, 0.01)
+    assert not problems
 
 
 async def test_rotation_waits_for_every_host_that_is_not_excluded(autojump_clock: MockClock) -> None:
