@@ -17,6 +17,7 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage import backup_policy
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.growth import round_size, spare_disk_bytes
+from orchestr8.api.storage.layout import layout_of
 from orchestr8.api.storage.volume import LOCAL_CLASS
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.applications.databases.engines import POSTGRES
@@ -42,9 +43,8 @@ from orchestr8.master.storage.access.csi_access import current_user
 from orchestr8.master.storage.access.streams import read_usage
 from orchestr8.master.storage.backups.hook import audit_exec, run_silently
 from orchestr8.master.storage.listing import BoundClaim
-from orchestr8.master.storage.recovery.choice import EarlierClaimData
-from orchestr8.master.storage.transfer.manager import VolumeDataManager
 from orchestr8.master.storage.transfer.restore import ClaimRestore
+from orchestr8.rpc.methods.volumes import VOLUME_CLONE, CloneRequest
 from orchestr8.util.names import is_generated_for
 
 _LIFETIME = dt.timedelta(days=1)
@@ -156,16 +156,12 @@ class DatabaseCopy:
         await self._create({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec})
         await deps.store.read_barrier()
         restore = ClaimRestore(deps, self._namespace, self._name, self._requester)
-        to = restore.destination(node.metadata.name)
-        new = await restore.provisioned(to)
+        new = await restore.provisioned(restore.destination(node.metadata.name))
         if new.spec.claim_ref is None or not is_generated_for(new.spec.claim_ref.uid or "", self._owner.uid):
             raise Conflict(f"another client has replaced pvc/{self._name}")
-        source = EarlierClaimData(
-            claim=self._database.claim, at=deps.clock.now(), snapshot=snapshot, node=node.metadata.name, volume=volume
-        )
-        await VolumeDataManager(deps.store, deps.sessions, deps.clock, deps.names).restore_copy(
-            new, to, source, progress
-        )
+        clone = CloneRequest(name=new.metadata.name, layout=layout_of(new), source=volume, snapshot=snapshot)
+        async with VOLUME_CLONE.open_on(deps.sessions, node.metadata.name, clone) as stream:
+            await stream.receive()  # the node limits the time, which for a large database exceeds that of `call_node`
 
     def _pod(self) -> Document:
         database, server = self._database, server_container(self._deployment)
