@@ -1,6 +1,6 @@
 """Import an exported application with its images and data.
 
-    check everything -> images -> Secrets, claims, Services -> files -> databases -> workloads -> Ingresses
+    check everything -> images -> Secrets, claims, Services -> files and databases -> workloads -> Ingresses
 
 Objects are only ever created, and each records its import, so a repeated import continues where the last one ended. A
 claim is marked until it has its data, and only such a claim is ever filled.
@@ -256,8 +256,11 @@ class _Import:
         for image in self._images:
             image.load(self._export.path / image.image.file)
         self._create(each for each in self._new if each not in running)
+        # A server that will get a dump starts empty, so it can do so while the files are sent.
+        empty = [each for each in running if database_of(each) in {server.name for server in self._dumps}]
+        self._create(empty)
         self._fill_volumes()
-        self._create(filter(database_of, running))
+        self._create(each for each in running if database_of(each) and each not in empty)
         for database, name in self._dumps.items():
             self._load_dump(database, self._export.path / name)
         self._wait_for(filter(database_of, self._objects), _DATABASE_SECONDS)

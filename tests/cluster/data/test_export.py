@@ -166,7 +166,8 @@ def test_directory_deploy_moves_with_its_database(cluster, other_cluster, here, 
 
     assert "overwrites nothing" in here.run("import", str(export), check=False)
     assert "is not empty" in here.run("export", "app/shop", str(export), check=False)
-    here.run("import", str(export), "--name=trial", "--host=trial.lab")
+    printed = here.run("import", str(export), "--name=trial", "--host=trial.lab")
+    assert printed.rindex("/trial-db created") < printed.index("filled from"), "the server starts during the upload"
     assert _page(cluster, "trial.lab") == page.replace("shop.lab", "trial.lab")
     here.run("database", "shell", "trial-db", "--", "-c", "insert into notes values ('trial')")
     assert _page(cluster, "trial.lab").startswith("a,trial ") and _page(cluster, "shop.lab") == page
