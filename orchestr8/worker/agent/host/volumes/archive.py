@@ -12,6 +12,7 @@ only if it is complete and unmodified.
 from __future__ import annotations
 
 import contextlib
+import fcntl
 import functools
 import hashlib
 import stat
@@ -37,6 +38,7 @@ T = TypeVar("T")
 END_BYTES = 512
 _MARK = b"orchestr8 volume 1\n"
 _TAR = ["tar", "--numeric-owner", "--xattrs", "--xattrs-include=*", "--acls", "--sparse", "--format=posix"]
+_PIPE_BYTES = limits.MIB
 _CHANGED_WHILE_READ = 1  # tar's exit code if files change while being read, which is normal for a running pod
 
 
@@ -129,6 +131,11 @@ async def _run_tar(
     async with open_program(
         command, seconds=limits.VOLUME_COPY_SECONDS, stdin=stdin, on_stderr=messages.add, **options
     ) as tar:
+        # Every master on the way pays for each message, and the default pipe would limit one to 64 KiB.
+        pipe = tar.process.stdin or tar.process.stdout
+        assert isinstance(pipe, trio.lowlevel.FdStream)
+        with contextlib.suppress(PermissionError):  # a container may have a lower limit
+            fcntl.fcntl(pipe.fileno(), fcntl.F_SETPIPE_SZ, _PIPE_BYTES)
         yield tar, messages
 
 
