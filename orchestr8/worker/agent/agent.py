@@ -212,6 +212,7 @@ class _Agent:
         addresses = self._networking.addresses
         for notify in (
             network.changed,
+            node.status.settings_changed,
             node.image_collector.settings_changed,
             node.newest_images.changed.set,
             node.loaded_images.changed,

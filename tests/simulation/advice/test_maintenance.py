@@ -173,6 +173,15 @@ async def test_the_window_reboots_only_while_it_is_open_and_finishes_its_host(ru
         )
 
 
+async def test_nodes_report_on_their_updates_as_soon_as_a_window_is_set(running, autojump_clock, monkeypatch):
+    async with running(1) as (operator, hosts):
+        monkeypatch.setattr("orchestr8.worker.agent.node.status.STATUS_SECONDS", 86_400.0)
+        await hosts.install_updates()  # outlasts the last periodic status
+        await operator.run(hosts.window(120, 60))
+        (node,) = hosts.view.list(Node)
+        assert "AutomaticUpdates" in {each.type for each in node.status.conditions}
+
+
 async def open_window_during_build(operator, hosts):
     """Return once the window waits for a build on m2, which needs a reboot."""
     (container, *_) = hosts.view.list(Pod, "default")[0].spec.containers

@@ -21,7 +21,7 @@ from orchestr8.util.terminal_text import sanitized
 
 _SETTINGS = "/apis/orchestr8.io/v1/clustersettings/cluster"
 _MAINTENANCE = "/orchestr8/v1/drains/window"
-_REPORT_POLLS, _POLL_SECONDS = 30, 0.5  # a node updates its status every ten seconds
+_REPORT_POLLS, _POLL_SECONDS = 30, 0.5  # a worker of 0.3.0 reports only every ten seconds
 
 
 @click.group(

@@ -110,6 +110,14 @@ class NodeStatusManager:
         if reported.get("Ready") != own.get("Ready"):
             self._woken.set()
 
+    def settings_changed(self) -> None:
+        """Report on the automatic updates as soon as a window is set, because that command waits for the report."""
+        if self._has_window() != self._updates.had_window:
+            self._woken.set()
+
+    def _has_window(self) -> bool:
+        return bool(self._context.assignments().settings().spec.maintenance.window)
+
     async def run(self) -> None:
         while True:
             with trio.move_on_at(next_tick(STATUS_SECONDS)) as timeout:
@@ -152,7 +160,7 @@ class NodeStatusManager:
         await self._devices.refresh(context.host, self._runtime_version, self._plugins.device_counts())
         has_haproxy = await context.host.has_haproxy()
         volume_features = await context.host.volumes.features()
-        updates = await self._updates.rows(has_window=bool(context.assignments().settings().spec.maintenance.window))
+        updates = await self._updates.rows(has_window=self._has_window())
         self._status = node_status(
             context.settings,
             self._node_ips(),

@@ -21,11 +21,11 @@ class UpdateConditions:
     def __init__(self, host: Host) -> None:
         self._host = host
         self._rows: tuple[ConditionRow, ...] = ()
-        self._checked_at, self._had_window = -math.inf, False
+        self._checked_at, self.had_window = -math.inf, False
 
     async def rows(self, *, has_window: bool) -> tuple[ConditionRow, ...]:
-        if has_window != self._had_window or trio.current_time() >= self._checked_at + _CHECK_SECONDS:
-            self._checked_at, self._had_window = trio.current_time(), has_window
+        if has_window != self.had_window or trio.current_time() >= self._checked_at + _CHECK_SECONDS:
+            self._checked_at, self.had_window = trio.current_time(), has_window
             try:
                 self._rows = await self._check(has_window)
             except OSError as error:
