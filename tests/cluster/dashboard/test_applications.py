@@ -39,6 +39,20 @@ def test_role_without_applications_is_sent_to_the_workloads(cluster, visit):
             expect(notice.get_by_role("link", name="Workloads")).to_be_visible()
 
 
+def test_a_visit_loads_only_its_tab_and_can_open_every_other(cluster, visit):
+    with space(cluster.api, "tabs") as here:
+        cluster.cli("deploy", "--name=notes", "--port=8080", "--image", WEB, "-n", here.name, timeout_seconds=180)
+        page = visit("admin", "apps/tabs/notes?tab=logs").page
+        expect(page.get_by_role("button", name="Requests")).to_be_visible()
+        loaded = page.evaluate("performance.getEntriesByType('resource').map((each) => each.name).join()")
+        assert "application/logs.js" in loaded and "application/overview.js" not in loaded
+        for tab in page.get_by_role("tab").all():
+            page.get_by_role("tabpanel").evaluate("(panel) => panel.replaceChildren()")
+            tab.click()
+            expect(page.get_by_role("tabpanel")).not_to_be_empty()
+            expect(page.get_by_role("tabpanel").locator(".notice.bad")).to_have_count(0)
+
+
 @pytest.mark.slow
 def test_application_is_listed_rolled_back_past_a_failed_release_and_deleted(cluster, visit):
     with space(cluster.api, "home") as here:
