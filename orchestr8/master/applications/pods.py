@@ -283,7 +283,7 @@ class StartWatch:
 
     def _failed_health_check(self, pod: Pod) -> Problem | None:
         """Report a container that has used up its HEALTHCHECK's retries, or that was killed for a probe."""
-        events, now = events_about(self._session.view, pod.metadata.uid), self._session.deps.clock.now()
+        events, now = events_about(self._session.view, pod), self._session.deps.clock.now()
         is_unhealthy = self._deployment and has_failed_health_check(self._deployment, [codec.to_builtins(pod)], now)
         if (
             not is_unhealthy

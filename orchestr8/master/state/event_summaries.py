@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import datetime as dt
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from operator import attrgetter
 
 import msgspec
 
 from orchestr8.api.core.events import Event
+from orchestr8.api.meta import Object
 from orchestr8.store.stored import StoredObject
 from orchestr8.store.view import View
 
@@ -32,11 +34,7 @@ class _Summary(msgspec.Struct, frozen=True, rename="camel"):
     last_timestamp: dt.datetime | None = None
 
 
-class _EventIndex(msgspec.Struct, frozen=True):
-    by_involved_uid: Mapping[str, Sequence[StoredObject]]
-    by_reason: Mapping[str, Sequence[StoredObject]]
-
-
+_Groups = Mapping[str | None, Sequence[StoredObject]]
 _summarize = msgspec.json.Decoder(_Summary).decode
 
 
@@ -48,23 +46,39 @@ def last_seen(event: StoredObject) -> dt.datetime:
     return max(filter(None, times), default=_EPOCH)
 
 
-def events_about(view: View, uid: str | None) -> list[Event]:
-    """Return the events of the object with this UID."""
-    stored = view.derived(frozenset({"Event"}), _index).by_involved_uid.get(uid or "", ())
-    return [event for each in stored if isinstance(event := each.obj, Event)]
+def events_about(view: View, subject: Object) -> list[Event]:
+    """Return an object's events. Only its namespace is searched, because every new event outdates the index."""
+    by_namespace, namespace = (
+        view.derived(frozenset({"Event"}), _no_namespaces),
+        subject.metadata.namespace or "default",
+    )
+    if namespace not in by_namespace:
+        by_namespace[namespace] = _group(view.stored_list("Event", namespace), _involved_uid)
+    return _decoded(by_namespace[namespace].get(subject.metadata.uid, ()))
 
 
 def events_with_reason(view: View, reason: str) -> list[Event]:
-    stored = view.derived(frozenset({"Event"}), _index).by_reason.get(reason, ())
-    return [event for each in stored if isinstance(event := each.obj, Event)]
+    return _decoded(view.derived(frozenset({"Event"}), _by_reason).get(reason, ()))
 
 
-def _index(view: View) -> _EventIndex:
-    by_uid: dict[str, list[StoredObject]] = defaultdict(list)
-    by_reason: dict[str, list[StoredObject]] = defaultdict(list)
-    for event in view.stored_list("Event"):
-        summary = _summarize(event.json)
-        by_reason[summary.reason or ""].append(event)
-        if summary.involved_object is not None and summary.involved_object.uid:
-            by_uid[summary.involved_object.uid].append(event)
-    return _EventIndex(by_uid, by_reason)
+def _no_namespaces(view: View) -> dict[str, _Groups]:
+    return {}
+
+
+def _by_reason(view: View) -> _Groups:
+    return _group(view.stored_list("Event"), attrgetter("reason"))
+
+
+def _involved_uid(summary: _Summary) -> str | None:
+    return (summary.involved_object.uid or None) if summary.involved_object is not None else None
+
+
+def _group(events: Iterable[StoredObject], key: Callable[[_Summary], str | None]) -> _Groups:
+    groups = defaultdict[str | None, list[StoredObject]](list)
+    for event in events:
+        groups[key(_summarize(event.json))].append(event)
+    return groups
+
+
+def _decoded(events: Iterable[StoredObject]) -> list[Event]:
+    return [event for each in events if isinstance(event := each.obj, Event)]

@@ -50,7 +50,7 @@ def _find_problem(view: View, pod: Pod, now: dt.datetime) -> Problem | None:
     if pinned := pod_host_path_problem(view, pod, now):  # the restore of its claims waits for this too
         return pinned
     workload = top_owner(view, pod)
-    own = problem_of(pod, events_about(view, pod.metadata.uid), now, workload)
+    own = problem_of(pod, events_about(view, pod), now, workload)
     own = own and explain_failed_pull(view, pod, workload, own)
     data = pod_data_problem(view, pod, now)
     if data is None:

@@ -121,7 +121,7 @@ def _failed_reconciles(view: View, now: dt.datetime) -> Iterator[_Failure]:
         recovered_at = max(
             (
                 _last_seen(each)
-                for each in events_about(view, about.uid)
+                for each in events_about(view, stored.obj)
                 if each.reason == events.RECONCILED and each.reporting_component == event.reporting_component
             ),
             default=_LONG_AGO,

@@ -180,5 +180,5 @@ def object_arguments(obj: Object) -> str:
 
 def newest_event(view: View, obj: Object) -> Event | None:
     """Return the newest event other than FailedReconcile, which only repeats the more specific ones."""
-    events = (each for each in reversed(events_about(view, obj.metadata.uid)) if each.reason != FAILED_RECONCILE)
+    events = (each for each in reversed(events_about(view, obj)) if each.reason != FAILED_RECONCILE)
     return max(events, key=lambda each: (each.last_timestamp or LONG_AGO, each.type == "Warning"), default=None)

@@ -20,7 +20,7 @@ def deleted_restore_points(view: View, now: dt.datetime) -> Iterator[Problem]:
 
 
 def restore_point_warning(view: View, claimed: ClaimedVolume, now: dt.datetime) -> Problem | None:
-    events = [each for each in events_about(view, claimed.volume.metadata.uid) if each.reason == RESTORE_POINT_DELETED]
+    events = [each for each in events_about(view, claimed.volume) if each.reason == RESTORE_POINT_DELETED]
     if not events:
         return None
     messages = ". ".join(sorted(each.message or "" for each in events)[-_SHOWN:])

@@ -276,7 +276,7 @@ def test_restore_point_that_a_full_volume_has_lost_is_reported():
     claim, volume = claimed(backup=BACKED_UP)
     about = {"kind": "PersistentVolume", "name": "pv-data", "uid": "pv"}
     event = made("Event", "e", involvedObject=about, reason=storage.RESTORE_POINT_DELETED, message="Deleted auto-1")
-    objects = node("w1"), TARGET, claim, with_metadata(volume, uid="pv"), event
+    objects = node("w1"), TARGET, claim, with_metadata(volume, uid="pv"), with_metadata(event, namespace="default")
     (problem,) = problems(*objects)
     assert problem.cause.endswith(f"Deleted auto-1. The claim has {BACKUP}")
     assert problem.cause in explain_claim(holding(*objects), "shop", "data", NOW)["text"]
