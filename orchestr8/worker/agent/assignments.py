@@ -258,13 +258,19 @@ class Assignments(msgspec.Struct, frozen=True, kw_only=True):
 
     # -- persistence --------------------------------------------------------------------------------------
 
-    def dump(self) -> bytes:
+    def dump(self, encoded: dict[ObjectKey, tuple[Object, bytes]] | None = None) -> bytes:
         """Encode the assignments for saving. Pull-only Secrets are omitted to keep registry credentials off the
-        disk.
+        disk. ``encoded`` carries the unchanged objects from one call to the next.
         """
         pods = list(self.pods().values())
         saved = {name: obj for name, obj in self.objects.items() if not _is_pull_only_secret(obj, pods)}
-        objects = [{"kind": name[0], "data": codec.encode(obj)} for name, obj in saved.items()]
+        encoded = {} if encoded is None else encoded
+        for name in encoded.keys() - saved.keys():
+            del encoded[name]
+        for name, obj in saved.items():
+            if name not in encoded or encoded[name][0] is not obj:
+                encoded[name] = obj, codec.encode(obj)
+        objects = [{"kind": name[0], "data": encoded[name][1]} for name in saved]
         return msgspec.msgpack.encode({"format": 1, "revision": self.revision, "objects": objects})
 
 
@@ -314,6 +320,7 @@ class AssignmentStore:
         self._assignments = assignments
         self._host = host
         self._unsaved = Wakeup()
+        self._encoded: dict[ObjectKey, tuple[Object, bytes]] = {}
         self._own_change = trio.Event()
 
     @classmethod
@@ -366,7 +373,7 @@ class AssignmentStore:
 
     async def _save(self) -> int:
         """Return the number of bytes that were saved."""
-        data = self._assignments.dump()
+        data = self._assignments.dump(self._encoded)
         security = self._assignments.settings().spec.security
         try:
             await self._host.save_encrypted(ASSIGNMENTS_FILE, data, security.encryption_key_generation or FIRST)

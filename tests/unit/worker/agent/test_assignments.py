@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from typing import Any
+from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -83,3 +84,13 @@ def test_dump_and_load_round_trip(values: dict[str, str], revision: int) -> None
 def test_corrupt_file_raises_corrupt_state(data: bytes) -> None:
     with pytest.raises(CorruptState):
         load(data)
+
+
+def test_dump_encodes_only_what_has_changed_since_the_last_one(monkeypatch) -> None:
+    first, encoded = Assignments().accept(full(conf("kept"), conf("changed"), conf("gone"))), {}
+    put = full(conf("changed", "new"))["objects"]
+    second = first.accept({"revision": 7, "put": put, "gone": [("ConfigMap", "default", "gone")]})
+    first.dump(encoded)
+    monkeypatch.setattr(codec, "encode", encode := Mock(wraps=codec.encode))
+    assert load(second.dump(encoded)) == second
+    assert encode.call_count == 1 and encoded.keys() == second.objects.keys()
