@@ -6,7 +6,8 @@ network setup), starts (pods per second), memory (a worker with 0, 50 and 110 po
 change), requests (through a Service and directly to the pod), moves (load balancer address failover), names (cluster
 DNS queries from a pod), policies (time to apply a network policy change), records (a day of usage history, and log
 search), proxy (requests through the ingress proxy), hosts (an Ingress change among 1,000 hosts), busy
-(the proxy and DNS beside pods that use all CPUs).
+(the proxy and DNS beside pods that use all CPUs). The parts applications (an idle host with 100 of them) and copies
+(300 without pods) run only when they are named, and each take about half an hour.
 """
 
 from __future__ import annotations
@@ -18,7 +19,19 @@ from pathlib import Path
 from tests.bench import machine, pods
 from tests.bench.client import Way
 from tests.bench.figures import Figure
-from tests.bench.node import busy_pods, links, many_hosts, memory, names, policies, proxy, records, services, starts
+from tests.bench.node import (
+    applications,
+    busy_pods,
+    links,
+    many_hosts,
+    memory,
+    names,
+    policies,
+    proxy,
+    records,
+    services,
+    starts,
+)
 from tests.bench.run import Run, parts_of
 from tests.cluster.cluster import Cluster
 from tests.cluster.lab import Lab, registry, traces
@@ -63,7 +76,7 @@ def main() -> int:
     parser.add_argument("--quick", action="store_true", help="few repetitions: to see that all of it works")
     parser.add_argument("--only", default=",".join(_PARTS), help="parts to measure, separated by commas")
     options = parser.parse_args()
-    run = Run("tests.bench.node", parts_of(options.only, _PARTS))
+    run = Run("tests.bench.node", parts_of(options.only, (*_PARTS, "applications", "copies")))
     repetitions = 1 if options.quick else 5
     run.part("links", lambda: links.measure(repetitions))
     run.part("rules", lambda: services.rules(repetitions))
@@ -72,6 +85,9 @@ def main() -> int:
     run.part("policies", lambda: policies.measure(repetitions))
     run.part("records", lambda: records.measure(repetitions))
     run.part("proxy", lambda: proxy.measure(2 * repetitions, 2))
+    count, copies, seconds = (4, 2, 5) if options.quick else (100, 300, 300)  # the longest periods are five minutes
+    run.part("applications", lambda: applications.measure_applications(count, seconds))
+    run.part("copies", lambda: applications.measure_copies(copies, seconds))
     if run.wants("moves"):
         run.cluster("a cluster that moves an address", lambda: with_addresses(run, repetitions))
     if run.wants(*_ONE_WORKER):
