@@ -75,7 +75,12 @@ class Copies:
 
     def client(self, number: int) -> Visitors:
         name = f"copy-{number}.{HOST}"
-        return Visitors(self.host.ip, name, self.cli("certificate", "ingress-ca", name), pages=["/products/1/"])
+        return Visitors(
+            self.host.ip,
+            name,
+            self.cli("certificate", "ingress-ca", name, "-n", f"copy-{number}"),
+            pages=["/products/1/"],
+        )
 
     def order(self, client: Visitors) -> Visit:
         return client.send(next(self._orders), "order", time.monotonic())

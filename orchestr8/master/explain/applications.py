@@ -16,6 +16,7 @@ from orchestr8.api.machinery.conditions import find_condition, has_condition
 from orchestr8.api.meta import Object
 from orchestr8.api.network.dns_service import DNS_SERVICE
 from orchestr8.api.network.ingress import OLD_CLASS, Ingress
+from orchestr8.api.network.request_holds import DORMANT, sleep_marks
 from orchestr8.api.network.service import SERVICE_NAME, EndpointSlice, Service
 from orchestr8.api.operation import FAILED, operation_command
 from orchestr8.api.pods.pod import Pod
@@ -247,11 +248,14 @@ def _describe_job(job: Job) -> str:
 def _inspect_service(view: View, service: Service, found: _Findings) -> None:
     name, namespace, selector = service.metadata.name, service.metadata.namespace, service.spec.selector
     found.subjects.add(_subject(service))
+    slices = [each for each in view.list(EndpointSlice, namespace) if each.metadata.labels.get(SERVICE_NAME) == name]
     if service.spec.type == "ExternalName":
         found.lines.append(f"Service {name} is a DNS alias of {service.spec.external_name}.")
     elif (owner := affected_object("Deployment", namespace, selector.get(APPLICATION_LABEL, ""))) in found.stopped:
         found.lines.append(f"Service {name} has no pods, because its Deployment is stopped for a release.")
         found.subjects.add(owner)
+    elif sleep_marks(slices).get((namespace, name)) == DORMANT:
+        found.lines.append(f"Service {name} has no pods until a request or connection wakes them.")
     elif selector:
         pods = [pod for pod in view.list(Pod, namespace) if selector.items() <= pod.metadata.labels.items()]
         found.lines += _describe_selection(service, pods := list(filter(is_active, pods)))
@@ -259,9 +263,6 @@ def _inspect_service(view: View, service: Service, found: _Findings) -> None:
     elif (namespace, name) == DNS_SERVICE:
         found.lines.append(f"Service {name} needs no pods, because each node answers DNS queries itself.")
     else:
-        slices = (
-            each for each in view.list(EndpointSlice, namespace) if each.metadata.labels.get(SERVICE_NAME) == name
-        )
         has_endpoints = any(each.conditions.ready is not False for part in slices for each in part.endpoints)
         state = "uses the addresses in its EndpointSlices" if has_endpoints else "no ready endpoints: set spec.selector"
         found.lines.append(f"Service {name} has no selector and {state}.")

@@ -89,6 +89,7 @@ def test_another_pod_and_a_command_wake_it_and_keep_it_awake(shop: Shop, cluster
     shop.cli("exec", "deploy/shop", "--", "sleep", "9")
     assert _pods(shop, "shop") == awake
     _wait_until_asleep(shop)
+    assert "database system is shut down" in shop.cli("logs", "deploy/db") and not _pods(shop, "db")
     assert shop.cli("database", "shell", "db", "--", "-Atc", "select 7").strip() == "7"
 
 

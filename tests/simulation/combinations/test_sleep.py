@@ -71,7 +71,8 @@ def test_sleep_is_neither_a_fault_nor_an_edit_and_our_own_checks_do_not_end_it(l
         assert status(owner).ready.status == "True"
         assert "rolled out" in await cluster.run("rollout status deploy/blog --timeout 5s")
         assert "Sleeping" in await cluster.run("get apps blog") and "Sleeping" in await cluster.run("database list")
-        assert "is asleep" in await cluster.run("why app/blog")
+        why = await cluster.run("why app/blog")
+        assert "is asleep" in why and "next:" not in why
         await trio.sleep(200)
         changes = cluster.view.changes_since(revision, 10_000)
         assert [each.key for each in changes if each.key.name.startswith(BLOG)] == []

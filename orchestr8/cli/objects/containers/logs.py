@@ -12,6 +12,7 @@ import click
 
 from orchestr8.api.pods.log_constants import LEVELS, WORKLOAD_KINDS
 from orchestr8.api.well_known import DEFAULT_CONTAINER
+from orchestr8.api.workloads.sleep import REASONS_WITHOUT_PODS, document_sleep_reason
 from orchestr8.cli.objects.containers.merged_logs import open_merged, print_merged
 from orchestr8.cli.objects.containers.request_log import print_requests
 from orchestr8.cli.objects.workloads.pods import Pod, current_pods, find_pods, selector_of, with_pod_timeout_option
@@ -123,6 +124,9 @@ def logs(
     while pods is not None and _are_starting(pods) and cluster.clock.monotonic_seconds() < deadline:
         cluster.clock.sleep(_POLL_SECONDS)
         choice, pods = _select_pods(cluster, what, selector, deleted=options["deleted"])
+    if pods == [] and what and _is_asleep(cluster, what):
+        echo(f"{what} is asleep; showing the logs of its earlier pods", err=True)
+        search["deleted"] = options["deleted"] = True
     if pods == [] and not options["deleted"]:
         subject = f" for {what or selector}" if what or selector else ""
         raise NotFound(f"no pods found{subject} in namespace {cluster.namespace}; --deleted includes deleted pods")
@@ -172,6 +176,10 @@ def _parse_milliseconds(text: str) -> int:
 
 def _is_application(cluster: Cluster, what: str) -> bool:
     return cluster.find(what.rpartition("/")[0] or "pods").is_application
+
+
+def _is_asleep(cluster: Cluster, what: str) -> bool:
+    return document_sleep_reason(find_pods(cluster, what)[1]) in REASONS_WITHOUT_PODS
 
 
 def _are_starting(pods: list[Pod]) -> bool:
