@@ -64,13 +64,13 @@ fi
 postgres -h '*' -k /tmp "$@" &
 server=$!
 set +e
-trap 'while kill -INT $server 2>/dev/null; do sleep 0.1; done' INT TERM
+trap 'while kill -INT $server 2>/dev/null; do sleep 0.02; done' INT TERM
 trap 'kill -HUP $server' HUP
 while wait $server; status=$?; kill -0 $server 2>/dev/null; do :; done
 [ $status -le 128 ] || {{ wait $server; status=$?; }}
 [ ! -e /data/wal/runs ] || echo "stopped $(($(date +%s) + 1))" >>/data/wal/runs
 if [ -e /data/wal/position ] && touch /data/wal/flush; then
-  for attempt in $(seq 100); do [ -e /data/wal/flush ] && sleep 0.1; done
+  for attempt in $(seq 500); do [ -e /data/wal/flush ] && sleep 0.02; done
 fi
 exit $status
 """
