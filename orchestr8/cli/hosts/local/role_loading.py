@@ -23,7 +23,8 @@ def loading_role() -> Iterator[None]:
             from orchestr8 import config, supervise
 
         with supervise.extended_start_timeout(config.systemd_environment().notify_socket):
-            yield
+            with _deferring("wsproto"), _deferring("jsonpatch"):  # only exec and JSON patches need them
+                yield
     finally:
         gc.collect()
         gc.freeze()

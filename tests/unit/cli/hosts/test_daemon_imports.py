@@ -21,7 +21,9 @@ NEVER_AT_STARTUP = {
     "asyncio",
     "email.policy",
     "h2",
+    "jsonpatch",
     "re2",
+    "wsproto",
     "orchestr8.cli.hosts.masters.membership",
     "orchestr8.cli.transport.cluster",
 }
