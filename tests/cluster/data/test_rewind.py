@@ -39,6 +39,11 @@ def test_destroyed_application_returns_and_a_rewind_is_undone(cluster: Cluster, 
         status = json.loads(volume_of(space, DATABASE)["metadata"]["annotations"].get(BACKUP_STATUS, "{}"))
         return "verified" in status and status["last"]["at"] >= status.get("archive", {}).get("baseDueAt", "9")
 
+    def first_event(reason: str, prefix: str) -> int:
+        """The output cannot show the order, because it omits most steps that take less than a second."""
+        events = (each for each in space.objects("Event") if each["involvedObject"]["name"].startswith(prefix))
+        return min(int(each["metadata"]["resourceVersion"]) for each in events if each["reason"] == reason)
+
     def read_data() -> tuple[str, str]:
         return here.shell("-Atc", "select array_agg(n order by n) from orders"), run("exec app/shop -- cat /data/file")
 
@@ -73,7 +78,7 @@ def test_destroyed_application_returns_and_a_rewind_is_undone(cluster: Cluster, 
 
     output = " ".join(run(f"rollback app/shop --at {at} --yes").split())
     assert "PostgreSQL's archive" in output and read_data() == ("{1}", "good")
-    assert "replaying the WAL of database db" in output.partition("stopping the pods")[0] and "in advance" not in output
+    assert first_event("Started", "rewind-") < first_event("Killing", "db-") and "in advance" not in output
     run(re.search(r"To undo this rewind: orchestr8 (.*? rewind-\S+)", output)[1] + " --yes")
     assert read_data() == ("{1,2}", "later")
 
