@@ -42,6 +42,7 @@ from orchestr8.api.operation import (
 )
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.api.workloads.sleep import WAKING
 from orchestr8.error_boundary import raising
 from orchestr8.errors import Cause, Conflict, Forbidden, Orchestr8Error, OutcomeUnknown, Unavailable
 from orchestr8.master.access.identity import Identity
@@ -72,7 +73,7 @@ from orchestr8.master.operations.turns import TurnLimit
 from orchestr8.master.operations.writes import emit_event, propose_steps
 from orchestr8.master.state.batches import TransactionStep
 from orchestr8.master.state.object_state import pods_of
-from orchestr8.master.state.sleep import awaits_first_pod
+from orchestr8.master.state.sleep import awaits_first_pod, sleep_reason
 from orchestr8.pki.certificates import ADMINS
 from orchestr8.store.plan import PlannedEvent
 from orchestr8.store.view import View
@@ -316,30 +317,28 @@ async def _wait_to_begin(run: OperationRun, kind: OperationType) -> None:
     # A release that has failed has already given up on its pods, and this operation may be their repair.
     releases = (each for each in operations_in(view, run.operation.namespace) if each.spec.type == RELEASE)
     failed = {each.obj.metadata.uid for each in releases if each.status.phase in (FAILED, CANCELLED)}
-    has_waited, uses = not failed.issuperset(run.awaited_uids), kind.declare(view, run.operation)
-    awaited = [each.name for each in uses if each.kind == "Deployment" and (has_waited or each.must_be_ready)]
-    deployments = [each for each in uses if each.kind == "Deployment"]
-    if await _wait_until_woken(run, [each.name for each in deployments if each.access == CHANGES]):
-        awaited = [each.name for each in deployments]
-    await wait_for_starting(run, awaited)
+    has_waited = await _wait_until_woken(run) or not failed.issuperset(run.awaited_uids)
+    uses = (each for each in kind.declare(run.deps.store.view(), run.operation) if each.kind == "Deployment")
+    await wait_for_starting(run, [each.name for each in uses if has_waited or each.must_be_ready])
 
 
-async def _wait_until_woken(run: OperationRun, deployments: Collection[str]) -> bool:
-    """Return whether one of the Deployments was asleep. The operation's declaration wakes it (sleep/controller.py)."""
-    namespace = run.operation.namespace
+async def _wait_until_woken(run: OperationRun) -> bool:
+    """Return whether a Deployment is waking. The stored uses wake it (sleep/groups.py), and otherwise an edit does."""
+    namespace, uses = run.operation.namespace, run.operation.status.uses or ()
+    deployments = [each.name for each in uses if each.kind == "Deployment" and each.access == CHANGES]
 
     def find_sleeper() -> str:
         view = run.deps.store.view()
         return next((each for each in deployments if awaits_first_pod(view, view.get(Deployment, namespace, each))), "")
 
-    was_asleep, deadline = bool(find_sleeper()), trio.current_time() + _WAKE_SECONDS
+    deadline = trio.current_time() + _WAKE_SECONDS
     while name := find_sleeper():
         if trio.current_time() >= deadline:
             raise Conflict(f"deployment/{name} did not wake: see `orchestr8 get apps -o wide -n {namespace}`")
         run.check_cancelled()
         run.progress.step(f"waking deployment/{name}")
         await trio.sleep(POLL_SECONDS)
-    return was_asleep
+    return any(sleep_reason(run.deps.store.view().get(Deployment, namespace, each)) == WAKING for each in deployments)
 
 
 async def wait_for_starting(run: OperationRun, deployments: Collection[str]) -> None:

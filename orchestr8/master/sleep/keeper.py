@@ -44,6 +44,7 @@ _Key = tuple[str, str]  # the namespace and the main Deployment
 _TICK_SECONDS, _QUIET_TICK_SECONDS = 1.0, 10.0
 _BATCH_SECONDS = 0.02
 _MEMORY_SECONDS = 2.0  # between two readings, and the time that a node has for one
+_RETRY_SECONDS = 3.0  # TCP's first pause, and the time until a packet is reported
 _IDLE_SECONDS_MIN = 3.0  # before an application makes room; uses are reported every second
 _START_SECONDS = 10.0  # by then, a waking application has taken its memory and must not delay others
 _STOP_SECONDS = 15.0  # for its pod to be deleted, and then for the nodes to load their rules
@@ -62,10 +63,15 @@ class _Memory:
     used_at: float
     state: object = None
     since: float = 0.0  # of that state
+    wanted_at: float | None = None  # the start of a wake that has not ended
+    retried_by: float = 0.0  # when the connections that were dropped during the last wake have been tried again
     node: str = ""
     memory_bytes: int = _ASSUMED_BYTES
     is_wanted: bool = False
     is_stopping: bool = False
+
+    def idle_at(self, period: str) -> float:
+        return max(self.used_at + sleep_seconds(period), self.retried_by)
 
 
 class _Keeper:
@@ -134,6 +140,10 @@ class _Keeper:
         if known.state != state:
             known.state, known.since = state, now
             known.used_at = now if group.reason == AWAKE else known.used_at
+            if group.reason in (WAKE_QUEUED, WAKING):
+                known.wanted_at = known.wanted_at or now
+            elif known.wanted_at is not None:  # TCP doubles its pause, so that is as long as the wake at most
+                known.wanted_at, known.retried_by = None, 2 * now - known.wanted_at + _RETRY_SECONDS
         known.is_wanted &= is_asleep(group.main)
         return known
 
@@ -152,7 +162,7 @@ class _Keeper:
         awake = [each for each in groups if each.reason == AWAKE and not self._known[_key(each)].is_stopping]
         for each in awake if not self._reporting >= self._ready_nodes() else ():
             self._known[_key(each)].used_at = now
-        due = {_key(e) for e in awake if now - self._known[_key(e)].used_at >= sleep_seconds(e.period)}
+        due = {_key(each) for each in awake if now >= self._known[_key(each)].idle_at(each.period)}
         is_queue = any(each.reason == WAKE_QUEUED or self._known[_key(each)].is_wanted for each in groups)
         if is_queue or (awake and now >= self._measured_at + _MEMORY_SECONDS):
             due |= await self._share_memory(by_key)

@@ -81,13 +81,16 @@ def test_requests_around_the_moment_of_falling_asleep_are_each_served_once(shop:
 
 
 def test_another_pod_and_a_command_wake_it_and_keep_it_awake(shop: Shop, cluster: Cluster) -> None:
+    def count_wakes() -> int:
+        scheduled = (each["involvedObject"] for each in shop.space.objects("Event") if each["reason"] == "Scheduled")
+        return sum(each["name"].startswith("shop") for each in scheduled)
+
     _wait_until_asleep(shop)
-    fetch = "wget -qO- http://shop:8080/"
-    assert shop.cli("exec", "deploy/neighbour", "--", *fetch.split()) == str(shop.version)
-    awake = _pods(shop, "shop")
-    shop.cli("exec", "deploy/neighbour", "--", "sh", "-c", f"for i in 1 2 3 4; do {fetch}; sleep 2; done")
-    shop.cli("exec", "deploy/shop", "--", "sleep", "9")
-    assert _pods(shop, "shop") == awake
+    before, visits = count_wakes(), "for i in 1 2 3 4 5 6; do wget -qO- http://shop:8080/; sleep 2; done"
+    assert shop.cli("exec", "deploy/neighbour", "--", "sh", "-c", visits) == str(shop.version) * 6
+    _wait_until_asleep(shop)
+    assert count_wakes() == before + 1
+    assert shop.cli("exec", "deploy/shop", "--", "sh", "-c", "sleep 12; echo still running") == "still running\n"
     _wait_until_asleep(shop)
     assert "database system is shut down" in shop.cli("logs", "deploy/db") and not _pods(shop, "db")
     assert shop.cli("database", "shell", "db", "--", "-Atc", "select 7").strip() == "7"
