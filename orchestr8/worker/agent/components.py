@@ -260,7 +260,9 @@ class NodeComponents:
         self.history = UsageHistory(host, clock, assignments)
         self.claim_meter = ClaimMeter(host.volumes, assignments, self.history.set_claim_bytes)
         self.traffic = TrafficHistory(host, clock, assignments)
-        self.service_uses = ServiceUses(host, networking.pod_network, assignments, self.eviction.spare_memory)
+        self.service_uses = ServiceUses(
+            host, networking.pod_network, networking.addresses, assignments, self.eviction.spare_memory
+        )
         self.requests = RequestLog(host, clock, assignments)
         self.usage = UsageReporter(
             host, runtime, context.outbox, clock, lambda uid: assignments().api_uid(uid), self.history

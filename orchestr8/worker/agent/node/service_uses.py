@@ -23,6 +23,7 @@ from orchestr8.util.wakeup import Wakeup, next_tick
 from orchestr8.worker.agent.assignments import Assignments
 from orchestr8.worker.agent.host.base import Host
 from orchestr8.worker.agent.node.request_holds import proxy_uids
+from orchestr8.worker.agent.pods.addresses import Addresses
 from orchestr8.worker.network.base import PodNetwork, ServiceClient
 from orchestr8.worker.network.families import valid_address
 
@@ -35,10 +36,11 @@ class ServiceUses:
         self,
         host: Host,
         network: PodNetwork,
+        addresses: Addresses,
         assignments: Callable[[], Assignments],
         spare_memory: Callable[[], Awaitable[int]],
     ) -> None:
-        self._host, self._network, self._assignments = host, network, assignments
+        self._host, self._network, self._addresses, self._assignments = host, network, addresses, assignments
         self._sessions = Counter[ServiceUse]()
         self._session_began = Wakeup()
         self._services: tuple[Assignments, Mapping[str, ServiceName]] | None = None
@@ -93,10 +95,10 @@ class ServiceUses:
         """An address without a pod is the host's if it is waiting. Otherwise its pod has just stopped."""
         if not clients:
             return
-        services = self._sleepy_services()
-        pods = {each.ip: pod for pod in self._assignments().pods().values() for each in pod.status.pod_ips}
+        services, pods = self._sleepy_services(), self._assignments().pods()
         for client in (each for each in clients if each.cluster_ip in services):
-            (namespace, name), pod = services[client.cluster_ip], pods.get(client.address)
+            (namespace, name), owner = services[client.cluster_ip], self._addresses.pod_at(client.address)
+            pod = pods.get(owner[0]) if owner else None
             if pod is not None or client.is_waiting:
                 is_neighbour = pod is not None and pod.metadata.namespace == namespace
                 yield ServiceUse(namespace, name, _deployment_of(pod) if pod and is_neighbour else "")
