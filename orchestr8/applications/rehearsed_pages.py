@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import islice
 from typing import NamedTuple
 from urllib.parse import urljoin, urlsplit
-
-from orchestr8.api.pods.pod import Pod
 
 NO_RESPONSE, _RATE_LIMITED, _GONE = 0, 429, (404, 410)
 _LINK = re.compile(rb"""(?i)(?:\s(?:href|src)=|url\()["']?([!#-&*-;=?-~]{1,500})""")
@@ -29,15 +27,10 @@ class SitePage(NamedTuple):
 
 @dataclass
 class PageResults:
-    """One version's status for each page, and for each link a page that has it.
-
-    ``servers`` has the UIDs of the pods that got requests. ``has_failures`` also covers those that a retry made good.
-    """
+    """One version's status for each page, and for each link a page that has it."""
 
     statuses: dict[SitePage, int] = field(default_factory=dict)
     referrers: dict[SitePage, SitePage] = field(default_factory=dict)
-    servers: set[str] = field(default_factory=set)
-    has_failures: bool = False
 
     @property
     def working(self) -> list[SitePage]:
@@ -47,13 +40,6 @@ class PageResults:
 def is_failure(status: int) -> bool:
     """A rate limit is a response to the rehearsal's own requests."""
     return not 200 <= status < 400 and status != _RATE_LIMITED
-
-
-def rules_out_crash(results: PageResults, pods: Iterable[Pod]) -> bool:
-    """Return whether the responses show that each container of these pods has survived the requests."""
-    running = (each for each in pods if not each.has_finished)
-    have_answered = (each.metadata.uid in results.servers and len(each.spec.containers) == 1 for each in running)
-    return not results.has_failures and all(have_answered)
 
 
 def find_links(page: SitePage, body: bytes) -> Iterator[SitePage]:

@@ -74,9 +74,9 @@ class PageClient:
         assets = 0
         self._copy.start_timeout()
         while queue:
-            status, body = await self._request(results, page := queue.popleft(), seconds)
+            status, body = await self._request(page := queue.popleft(), seconds)
             if requests and is_failure(status):  # a single failure is no verdict
-                status, body = await self._request(results, page, seconds)
+                status, body = await self._request(page, seconds)
             results.statuses[page] = status
             for link in find_links(page, body):
                 results.referrers.setdefault(link, page)
@@ -90,26 +90,18 @@ class PageClient:
     async def _repeat(self, results: PageResults, pages: Sequence[SitePage], seconds: float) -> None:
         failures = Counter[SitePage]()
         for page in pages:
-            status, _ = await self._request(results, page, seconds)
+            status, _ = await self._request(page, seconds)
             failures[page] += is_failure(status)
             if is_failure(status) and failures[page] == 2:
                 results.statuses[page] = status
 
-    async def _request(self, results: PageResults, page: SitePage, seconds: float) -> tuple[int, bytes]:
+    async def _request(self, page: SitePage, seconds: float) -> tuple[int, bytes]:
         """Return the status, and the body if it may have links. Raises Unavailable if the node is at fault."""
         await self._copy.pause("requesting the pages", 0)
         if self._copy.is_overdue:
             raise OperationFailed("the pages did not respond in time", "raise --timeout")
-        status, body = NO_RESPONSE, b""
-        try:
-            if (server := self._find_server(page)) is not None:
-                results.servers.add(server[1].uid)
-                status, body = await self._send(server, page, seconds)
-        finally:  # a request that is cut off has failed too
-            results.has_failures |= is_failure(status)
-        return status, body
-
-    async def _send(self, server: tuple[str, ForwardParams], page: SitePage, seconds: float) -> tuple[int, bytes]:
+        if (server := self._find_server(page)) is None:
+            return NO_RESPONSE, b""
         request = h11.Request(method="GET", target=page.path, headers=[("Host", page.host), *_HEADERS.items()])
         try:
             with trio.move_on_after(seconds), suppress(h11.ProtocolError, trio.BrokenResourceError, NotFound):

@@ -17,14 +17,7 @@ from orchestr8.applications.followed_images import pin_workloads
 from orchestr8.applications.objects import PAGE_PATH, main_container
 from orchestr8.applications.plan import WORKLOAD_KINDS, ObjectKey, PlannedWorkload, images_of, object_key
 from orchestr8.applications.recorded_options import recorded_rehearsal
-from orchestr8.applications.rehearsed_pages import (
-    NO_RESPONSE,
-    PageResults,
-    SitePage,
-    compare_pages,
-    is_failure,
-    rules_out_crash,
-)
+from orchestr8.applications.rehearsed_pages import NO_RESPONSE, PageResults, SitePage, compare_pages, is_failure
 from orchestr8.applications.rollback import health_path_of
 from orchestr8.errors import Orchestr8Error
 from orchestr8.master.applications import command
@@ -255,8 +248,7 @@ class _Rehearsal:
     async def _check_new_version(self) -> None:
         copy, exits = self._copy, self._count_exits()
         new = await self._client.visit(self._old.working, _NEW_SECONDS, _REQUESTS)
-        if not rules_out_crash(new, self._pods(self._changed)):
-            await copy.pause("checking for crashes", _CRASH_REPORT_SECONDS)
+        await copy.pause("checking for crashes", _CRASH_REPORT_SECONDS)
         crashed = [key for key, count in self._count_exits().items() if count > exits.get(key, 0)]
         broken, removed = compare_pages(self._old, new, self._required)
         copy.print(WARNING, *(f"the new release removes {each}" for each in removed[:_REPORTED_MAX]))
