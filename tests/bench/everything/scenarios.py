@@ -101,7 +101,7 @@ orchestr8 create deployment web --image $WEB --port 8080 -n work-$N
 orchestr8 expose deploy/web --port 80 --target-port 8080 -n work-$N
 orchestr8 scale deploy/web --replicas 2 --wait -n work-$N
 orchestr8 rollout pause deploy/web -n work-$N
-orchestr8 set image deploy/web web=$WEB2 -n work-$N
+orchestr8 set image deploy/web site=$WEB2 -n work-$N
 orchestr8 set env deploy/web LEVEL=debug -n work-$N
 orchestr8 set resources deploy/web --requests cpu=10m -n work-$N
 orchestr8 create serviceaccount robot -n work-$N
