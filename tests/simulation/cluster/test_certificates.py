@@ -75,6 +75,7 @@ async def rotation_when(world: World, holds: Callable[[dict[str, Any]], object])
 async def with_pods(world: World) -> None:
     await Client(world).create(deployment("web", 2))
     await until(lambda: sum(pod.is_ready for pod in world.stores()[0].view().list(Pod)) == 2)
+    await until(lambda: all(len(each.sessions._links) == len(world.masters) - 1 for each in world.api()))
 
 
 def own(world: World) -> list[Authorities]:
