@@ -40,7 +40,7 @@ from orchestr8.master.apiserver.object_client import ObjectClient
 from orchestr8.master.operations.progress import Progress
 from orchestr8.master.storage import scratch
 from orchestr8.master.storage.access.csi_access import current_user
-from orchestr8.master.storage.access.streams import read_usage
+from orchestr8.master.storage.access.streams import call_node, read_usage
 from orchestr8.master.storage.backups.hook import audit_exec, run_silently
 from orchestr8.master.storage.listing import BoundClaim
 from orchestr8.master.storage.transfer.restore import ClaimRestore
@@ -160,8 +160,7 @@ class DatabaseCopy:
         if new.spec.claim_ref is None or not is_generated_for(new.spec.claim_ref.uid or "", self._owner.uid):
             raise Conflict(f"another client has replaced pvc/{self._name}")
         clone = CloneRequest(name=new.metadata.name, layout=layout_of(new), source=volume, snapshot=snapshot)
-        async with VOLUME_CLONE.open_on(deps.sessions, node.metadata.name, clone) as stream:
-            await stream.receive()  # the node limits the time, which for a large database exceeds that of `call_node`
+        await call_node(deps.sessions, node.metadata.name, VOLUME_CLONE, clone)
 
     def _pod(self) -> Document:
         database, server = self._database, server_container(self._deployment)

@@ -7,12 +7,14 @@ from typing import TypeVar
 
 import trio
 
+from orchestr8 import limits
 from orchestr8.api.storage.nas import NfsExport
 from orchestr8.backup.restic.messages import ResticProgress, ResticResponse
 from orchestr8.errors import NotFound, Unavailable
 from orchestr8.rpc.methods import Params, Received, Response, RpcStream, Sent, StreamOpener, TypedStream
 from orchestr8.rpc.methods.volumes import (
     USAGE_PAGE_NAMES,
+    VOLUME_CLONE,
     VOLUME_SPACE,
     VOLUME_USAGE,
     SpaceQuery,
@@ -37,7 +39,10 @@ async def call_node(
 ) -> Received:
     """Open a stream and return its only message. Raises the node's error, or Unavailable."""
     async with method.open_on(sessions, node, request) as stream:
-        return await receive_response(stream, node)
+        # A clone is silent until it has copied everything.
+        return await receive_response(
+            stream, node, limits.VOLUME_COPY_SECONDS if method is VOLUME_CLONE else _SILENT_SECONDS
+        )
 
 
 async def call_restic(
@@ -89,15 +94,17 @@ async def has_volume_data(sessions: StreamOpener, node: str, volume_name: str) -
     return volume_name in await read_usage(sessions, node)
 
 
-async def receive_response(stream: TypedStream[Sent, Received], node: str) -> Received:
+async def receive_response(
+    stream: TypedStream[Sent, Received], node: str, seconds: float = _SILENT_SECONDS
+) -> Received:
     """Return the next message. Raises the node's error, or Unavailable."""
     try:
-        with trio.fail_after(_SILENT_SECONDS):
+        with trio.fail_after(seconds):
             return await stream.receive()
     except trio.EndOfChannel as error:
         raise Unavailable(f"node {node} closed the stream without a response") from error
     except trio.TooSlowError as error:
-        raise Unavailable(f"node {node} has not responded for {_SILENT_SECONDS:.0f} s") from error
+        raise Unavailable(f"node {node} has not responded for {seconds:.0f} s") from error
 
 
 async def receive_after_progress(

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import pytest
+import trio
 
+from orchestr8.api.storage.layout import VolumeLayout
 from orchestr8.backup.restic.messages import BACKUP_LIST, ListRequest, Repository
 from orchestr8.errors import Unavailable
-from orchestr8.master.storage.access.streams import call_restic, has_volume_data, read_space
+from orchestr8.master.storage.access.streams import call_node, call_restic, has_volume_data, read_space
+from orchestr8.rpc.methods.volumes import VOLUME_CLONE, VOLUME_GROW, CloneRequest, GrowRequest
 from orchestr8.worker.agent.host.volumes.linux import LinuxVolumes
 from orchestr8.worker.agent.storage.transfer import VolumeTransferService
 from tests.support.volumes.streams import LocalSessions
@@ -56,3 +59,15 @@ async def test_progress_is_reported_until_the_result_even_with_keys_of_a_newer_w
     sessions = LocalSessions(w1={"backup.list": list_backups})
     assert await call_restic(sessions, "w1", BACKUP_LIST, request, report) == []
     assert reported == [(0, 0), (1, 2)]
+
+
+async def test_only_a_clone_may_be_silent_for_an_hour(autojump_clock):
+    async def respond_late(peer, params, stream):
+        await trio.sleep(3_600)
+        await stream.send({})
+
+    sessions = LocalSessions(w1=dict.fromkeys((VOLUME_CLONE.name, VOLUME_GROW.name), respond_late))
+    layout = VolumeLayout()
+    assert not await call_node(sessions, "w1", VOLUME_CLONE, CloneRequest(name="copy", layout=layout, source="pvc-1"))
+    with pytest.raises(Unavailable, match="has not responded for 600 s"):
+        await call_node(sessions, "w1", VOLUME_GROW, GrowRequest(name="copy", layout=layout))
