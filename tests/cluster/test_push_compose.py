@@ -120,3 +120,16 @@ def test_project_is_released_undone_and_previewed(cluster, shop, repository):
     taken = push({"compose.yaml": _COMPOSE.replace(_HOST, preview["host"])}, "Failed")
     assert f"belongs to namespace {copy.name}" in taken["message"]
     expect_page(_HOST, second["commit"], "two")
+
+    # The preview publishes no port, so it can sleep, together with the service on which its site depends.
+    def wait_for_pods(count):
+        until(f"{count} pods", lambda: copy.objects("Pod"), holds=lambda pods: len(pods) == count, seconds=120)
+
+    push({}, "Succeeded")
+    cli("deploy", repository.url, "--sleep-after=5s")
+    wait_for_pods(0)
+    page = ["curl", "-sk", "--resolve", f"{preview['host']}:443:{cluster.workers[0].ip}", f"https://{preview['host']}/"]
+    assert cluster.workers[0].run(page).stdout.endswith(" draft")
+    wait_for_pods(0)
+    cli("deploy", repository.url, "--sleep-after=0")
+    wait_for_pods(2)

@@ -12,7 +12,7 @@ from orchestr8.api.cluster.node import Node
 from orchestr8.api.encoding import codec
 from orchestr8.api.images.builds import BUILD_LABEL
 from orchestr8.api.machinery.conditions import has_condition
-from orchestr8.api.meta import ObjectMeta, controller_of
+from orchestr8.api.meta import Object, ObjectMeta, controller_of
 from orchestr8.api.operation import is_owned_by_operation
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage.redundancy import ReplicatedVolume, replicated_volumes
@@ -21,6 +21,7 @@ from orchestr8.api.well_known import REBOOTS_FROM
 from orchestr8.master.controllers.node.host_loss import voters_of
 from orchestr8.master.upgrade import record
 from orchestr8.master.volume_rules.pod_volumes import is_pinned
+from orchestr8.master.volume_rules.waking import sleepers_on
 from orchestr8.store.view import View
 
 Master = dict[str, Any]  # an item of /orchestr8/v1/masters
@@ -133,15 +134,26 @@ def outage_warnings(view: View, node: Node, masters: Sequence[Master]) -> Iterat
     nodes = view.list(Node)
     if len(nodes) == 1:
         yield f"{name} is the only node, so all applications are down while it reboots"
-    elif pinned := [pod for pod in view.pods_on(name) if not pod.has_finished and is_pinned(view, pod, nodes)]:
-        labels = [f"{pod.metadata.namespace}/{pod.metadata.name}" for pod in pinned]
-        more = f" and {len(labels) - _NAMES_MAX} more" if labels[_NAMES_MAX:] else ""
-        yield (
-            f"these pods have a volume on {name} only, so they are down while it reboots: "
-            f"{', '.join(labels[:_NAMES_MAX])}{more}. To avoid that: orchestr8 volume protect CLAIM -n NAMESPACE"
-        )
+    else:
+        if pinned := [pod for pod in view.pods_on(name) if not pod.has_finished and is_pinned(view, pod, nodes)]:
+            yield (
+                f"these pods have a volume on {name} only, so they are down while it reboots: {_list_names(pinned)}. "
+                "To avoid that: orchestr8 volume protect CLAIM -n NAMESPACE"
+            )
+        yield from sleep_warnings(view, name, "while it reboots")
     if len(voters) <= 2 and master_on(node, masters) in voters:
         yield f"the API is unavailable while {name} reboots, because the cluster has fewer than three masters"
+
+
+def sleep_warnings(view: View, node: str, when: str) -> Iterator[str]:
+    if sleepers := sleepers_on(view, [node]):
+        names = _list_names(sleepers)
+        yield f"these sleeping Deployments have a volume on {node} only, so they cannot wake {when}: {names}"
+
+
+def _list_names(objects: Sequence[Object]) -> str:
+    names = [f"{each.metadata.namespace}/{each.metadata.name}" for each in objects]
+    return ", ".join(names[:_NAMES_MAX]) + (f" and {len(names) - _NAMES_MAX} more" if names[_NAMES_MAX:] else "")
 
 
 def select_node_pods(view: View, name: str, rules: DrainRules, now: dt.datetime) -> PodSelection:

@@ -170,6 +170,8 @@ async def _drain(session: DrainSession, name: str) -> None:
         await wait_or_time_out(session, obstacle)
     await _wait_for_copies(session, name)
     check_cordoned(session, name)
+    if not session.options.reboot and _may_list_volumes(session):
+        session.run.print(WARNING, *hosts.sleep_warnings(session.view, name, "until you uncordon it"))
     await remove_pods(session, name)
     await _wait_for_copies(session, name)  # the other copy may have failed during the evictions
     while obstacle := handover_obstacle(session.view, name):

@@ -16,7 +16,7 @@ from orchestr8.api.workloads.sleep import ASLEEP, AWAKE, CANNOT_SLEEP, STOPPING,
 from orchestr8.master.controllers import Controller, Moment
 from orchestr8.master.controllers.network.request_holds import is_failing
 from orchestr8.master.controllers.workloads.deployment_status import is_complete
-from orchestr8.master.sleep.groups import SleepGroup, groups_in, is_needed
+from orchestr8.master.sleep.groups import SleepGroup, groups_in, is_needed, sleep_period
 from orchestr8.master.state.object_state import earliest, pods_of
 from orchestr8.master.state.sleep import is_asleep, sleep_condition, sleep_reason, with_sleep, woken
 from orchestr8.store.command import Key
@@ -96,6 +96,8 @@ def affected(change: Change, view: View) -> Iterator[Key]:
     if kind == "Node":
         if _versions(change.before and change.before.obj) != _versions(change.after and change.after.obj):
             yield from all_keys(view)
+    elif change.before and change.after and sleep_period(change.before.obj) != sleep_period(change.after.obj):
+        yield from all_keys(view)  # for its previews
     elif kind == STORED_KIND or view.count(STORED_KIND, namespace) or sleep_reason(change.after and change.after.obj):
         yield Key("Namespace", "", namespace)
 

@@ -14,6 +14,7 @@ from orchestr8.api.network.service import Service
 from orchestr8.api.operation import CHANGES, CLAIM
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import is_mount_pod
+from orchestr8.api.well_known import RESOLVES_TO
 from orchestr8.api.workloads.jobs import Job
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.sleep import NEEDED_BY_SITE, PREVIEW_SLEEP_AFTER, SLEEP_AFTER, sleep_seconds
@@ -96,20 +97,22 @@ def _find_groups(view: View, namespace: str) -> Iterator[SleepGroup]:
     copy = read_copy_record(view, namespace, CopyOrigin)
     if copy is not None and copy.rehearsal:
         return
-    default = PREVIEW_SLEEP_AFTER if copy is not None and copy.preview else ""
-    deployments = (each for each in view.list(Deployment, namespace) if default or _period(each))
+    source = copy.source if copy is not None and copy.preview else ""
+    deployments = (each for each in view.list(Deployment, namespace) if source or sleep_period(each))
     for name in sorted({application_of(each.metadata.labels) for each in deployments} - {""}):
         members = ApplicationMembers(view, namespace, name)
         main = next(iter(members.workloads), None)
         if isinstance(main, Deployment) and view.stored(STORED_KIND, namespace, name):
-            period = _period(main) or default
-            with suppress(ValueError):  # anybody can edit an annotation
+            period = sleep_period(main)
+            if source:  # a preview follows its original, whose time may have changed since it was copied
+                period = sleep_period(view.get(Deployment, source, main.metadata.name)) or PREVIEW_SLEEP_AFTER
+            with suppress(ValueError):  # the annotation can be edited by hand
                 if sleep_seconds(period) and main.spec.replicas:
                     yield _group(members, main, period)
 
 
-def _period(deployment: Deployment) -> str:
-    return deployment.metadata.annotations.get(SLEEP_AFTER, "")
+def sleep_period(obj: object) -> str:
+    return obj.metadata.annotations.get(SLEEP_AFTER, "") if isinstance(obj, Deployment) else ""
 
 
 def _group(members: ApplicationMembers, main: Deployment, period: str) -> SleepGroup:
@@ -122,9 +125,16 @@ def _group(members: ApplicationMembers, main: Deployment, period: str) -> SleepG
         for each in group.deployments
         for service in view.services_selecting(members.namespace, each.spec.template.metadata.labels)
     }
+    services = {name: each for name, each in services.items() if not _is_alias(each, services)}
     if obstacle := next(_obstacles(members, group, services), ""):
         return SleepGroup(members.name, period, ((main,),), obstacle=obstacle)
     return group._replace(services=tuple(sorted(services)))
+
+
+def _is_alias(service: Service, services: Mapping[str, Service]) -> bool:
+    """The name of a Compose service is a headless Service, but its clients get the cluster IP of another one."""
+    target = services.get(service.metadata.annotations.get(RESOLVES_TO, ""))
+    return service.spec.is_headless and target is not None and not target.spec.is_headless
 
 
 def _obstacles(members: ApplicationMembers, group: SleepGroup, services: Mapping[str, Service]) -> Iterator[str]:

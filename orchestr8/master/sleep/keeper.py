@@ -158,7 +158,7 @@ class _Keeper:
 
     async def _advance(self, groups: list[SleepGroup], nursery: trio.Nursery) -> None:
         now, by_key = trio.current_time(), {_key(each): each for each in groups}
-        # Without a node's reports, nobody knows whether its clients are using an application.
+        # Without a node's reports, it is unknown whether its clients are using an application.
         awake = [each for each in groups if each.reason == AWAKE and not self._known[_key(each)].is_stopping]
         for each in awake if not self._reporting >= self._ready_nodes() else ():
             self._known[_key(each)].used_at = now

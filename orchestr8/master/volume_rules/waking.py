@@ -5,7 +5,7 @@ A cordon or a taint leaves running pods alone, so it must not stop an applicatio
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 
 from orchestr8.api.cluster.drain import DRAIN, DRAIN_NAMESPACE
 from orchestr8.api.cluster.node import Node, Taint
@@ -17,7 +17,7 @@ from orchestr8.api.storage.volume import PersistentVolume, node_of
 from orchestr8.api.well_known import UNSCHEDULABLE_TAINT
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.master.access.operation_requests import operations_in
-from orchestr8.master.state.sleep import claim_names
+from orchestr8.master.state.sleep import claim_names, is_asleep
 from orchestr8.master.volume_rules.matching import node_holding
 from orchestr8.store.view import View
 
@@ -27,6 +27,15 @@ _CONDITION_TAINTS = "node.kubernetes.io/"  # the cluster sets these for a node's
 def home_nodes(view: View, deployments: Iterable[Deployment]) -> dict[str, Node | None]:
     """Return the nodes to which volumes tie the Deployments, by their host names. A removed node is None."""
     return {node_of(each): node_holding(each, view.list(Node)) for each in _local_volumes(view, deployments)}
+
+
+def sleepers_on(view: View, nodes: Collection[str]) -> list[Deployment]:
+    """Return the sleeping Deployments that cannot wake without these nodes."""
+
+    def is_tied(deployment: Deployment) -> bool:
+        return any(each and each.metadata.name in nodes for each in home_nodes(view, [deployment]).values())
+
+    return [each for each in view.list(Deployment) if nodes and is_asleep(each) and is_tied(each)]
 
 
 def waking_tolerations(view: View, deployment: Deployment) -> tuple[Toleration, ...]:

@@ -26,6 +26,7 @@ from orchestr8.master.status.problems.owners import top_owner
 from orchestr8.master.storage.health.availability import NODE_DOWN, pod_data_problem
 from orchestr8.master.storage.health.replication import WAITING
 from orchestr8.master.volume_rules.unprotected import host_data
+from orchestr8.master.volume_rules.waking import sleepers_on
 from orchestr8.master.whatif.simulation import Trial
 from orchestr8.store.view import View
 
@@ -155,12 +156,15 @@ async def describe(trial: Trial, findings: TrialFindings, may_read: MayRead, wit
         ObjectOutcome(*key, "refused", text) for (key, _), text in sorted(trial.refusals.items()) if may_read(*key)
     ]
     fates = Counter(each.fate for each in pods)
+    tied = (each.metadata for each in sleepers_on(trial.before, without))
+    sleepers = [f"{each.namespace}/{each.name}" for each in tied if may_read("Deployment", each.namespace, each.name)]
     harms = {
         ("object", "would be rejected"): sum(each.result == "refused" for each in findings.objects),
         ("workload", "could not create its pods"): len(refusals),
         ("pod", "would start on empty data"): sum(each.leaves_data for each in pods),
         ("Service", "would have no endpoints"): sum(not each.after for each in services),
         ("Service", "would temporarily have no endpoints"): sum(each.after > 0 for each in services),
+        ("sleeping Deployment", "could not wake"): len(sleepers),
         ("budget", "would block"): sum(each.blocks for each in budgets),
         ("replicated volume", "would be unavailable"): findings.unavailable_volumes,
         ("node", "could not be drained"): findings.blocked_drains,
@@ -170,6 +174,9 @@ async def describe(trial: Trial, findings: TrialFindings, may_read: MayRead, wit
     parts = [f"{n} {noun}{'s' * (n > 1)} {words}" for (noun, words), n in counts.items() if n]
     are_pods_harmed = any(each.fate in ("waits", "stays") or (each.fate == "ends" and each.reason) for each in pods)
     notes = list(findings.notes)
+    if sleepers:
+        names = ", ".join(sleepers[: limits.WHATIF_PODS_SHOWN])
+        notes.append(f"These sleeping Deployments could not wake without their volumes: {names}")
     if not findings.is_complete:
         notes.insert(
             0, f"The simulation reached its {findings.limit}, so this result is incomplete. Try a smaller change"

@@ -176,8 +176,11 @@ def test_it_wakes_on_a_cordoned_node_but_not_on_a_drained_one(live):
         await cluster.run(f"cordon {node}")
         assert await visit(owner) == OK
         await put_to_sleep(owner, options="")
+        assert f"{NAMESPACE}/{BLOG}" in (await cluster.attempt_once(f"whatif drain {node}")).output
         with owner.excusing(lambda site, outcome: site.app != BLOG):
-            await cluster.run(f"drain {node} --ignore-daemonsets")
+            drained = await cluster.attempt_once(f"drain {node} --ignore-daemonsets")
+            assert f"cannot wake until you uncordon it: {NAMESPACE}/{BLOG}" in drained.output
+            assert "is asleep and cannot wake" in (await cluster.attempt_once("exec deploy/blog -- true")).output
             problem = await cluster.problem("CannotWake")
             assert f"its volume is on node {node}, which is drained" in problem["cause"]
             await cluster.shell(problem["remedy"])
@@ -185,6 +188,20 @@ def test_it_wakes_on_a_cordoned_node_but_not_on_a_drained_one(live):
         assert await visit(owner) == OK
 
     live(story, changes=EVERYTHING)
+
+
+@pytest.mark.slow
+def test_sleep_does_not_hide_a_stopped_database(live):
+    async def story(owner):
+        await put_to_sleep(owner)
+        await owner.cluster.run(f"scale deploy/{BLOG_DATABASE} --replicas 0")
+        assert await owner.wait_until(lambda: status(owner).health == "Degraded", 5)
+        assert status(owner).message == f"its database {BLOG_DATABASE} is scaled to 0 replicas"
+        await owner.cluster.run(f"scale deploy/{BLOG_DATABASE} --replicas 1")
+        await put_to_sleep(owner, options="")
+        assert await visit(owner) == OK
+
+    live(story)
 
 
 @pytest.mark.slow

@@ -13,6 +13,7 @@ from orchestr8.api.operation import NOTE
 from orchestr8.api.pods.pod import PodTemplateSpec
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.api.workloads.sleep import REASONS_WITHOUT_PODS, WAKING
 from orchestr8.applications.hosts import ingress_hosts
 from orchestr8.applications.plan import PlannedWorkload
 from orchestr8.master.applications.last_served import has_served
@@ -21,6 +22,7 @@ from orchestr8.master.applications.rollout import wait_for_service_rules
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.applications.state import UndoStep
 from orchestr8.master.applications.waiting import WorkloadWaiter
+from orchestr8.master.state.sleep import sleep_reason
 
 RUNNING_AGAIN = "The previous release is running again"
 STILL_RUNNING = "The previous release is still running"
@@ -86,7 +88,7 @@ class ReportUntouched(UndoStep):
 
     async def run(self, session: ReleaseSession) -> str:
         live = await session.get(Deployment, self.main)
-        if live is None:
+        if live is None or sleep_reason(live) in (*REASONS_WITHOUT_PODS, WAKING):
             return "What ran before is unchanged"
         if live.status.available_replicas:
             return STILL_RUNNING
