@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
+from types import SimpleNamespace
+
 import pytest
 import trio
 
@@ -62,11 +65,11 @@ async def test_progress_is_reported_until_the_result_even_with_keys_of_a_newer_w
 
 
 async def test_only_a_clone_may_be_silent_for_an_hour(autojump_clock):
-    async def respond_late(peer, params, stream):
+    async def receive():
         await trio.sleep(3_600)
-        await stream.send({})
+        return {}
 
-    sessions = LocalSessions(w1=dict.fromkeys((VOLUME_CLONE.name, VOLUME_GROW.name), respond_late))
+    sessions = SimpleNamespace(open_stream=lambda *_: nullcontext(SimpleNamespace(receive=receive)))
     layout = VolumeLayout()
     assert not await call_node(sessions, "w1", VOLUME_CLONE, CloneRequest(name="copy", layout=layout, source="pvc-1"))
     with pytest.raises(Unavailable, match="has not responded for 600 s"):
