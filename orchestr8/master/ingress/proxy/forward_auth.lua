@@ -102,6 +102,7 @@ end, 2)
 core.register_action("log_auth_failure", { "http-req" }, function(txn, ingress)
     local status = txn:get_var("txn.auth_status")
     if status then -- there is none if the client has disconnected
-        txn:Warning(("auth service of ingress %s failed at %d with status %d"):format(ingress, core.now().sec, status))
+        local line = "auth service of ingress %s failed at %d with status %d"
+        txn:log(core.err, line:format(ingress, core.now().sec, status))
     end
 end, 1)

@@ -39,6 +39,8 @@ _GLOBAL = (
     "log fd@3 format raw daemon notice",
     request_log.GLOBAL_LINE,
 )
+# Each backend warns that it has stopped. Hundreds of those lines at once would stall the reader of the request log.
+_BACKEND_LOG = "log fd@3 format raw daemon err"
 _BUFFERS = (f"tune.bufsize {HEADER_BYTES_MAX}",)
 _AUTH_BUFFERS = (
     f"tune.bufsize {HEADER_BYTES_MAX + forward_auth.ADDED_HEADER_BYTES}",
@@ -48,7 +50,6 @@ _AUTH_BUFFERS = (
 _NO_SESSION_RESUMPTION = ("tune.ssl.cachesize 0", "ssl-default-bind-options no-tls-tickets")
 _DEFAULTS = (
     "mode http",
-    "log global",
     'log-format "%ci %HM %{+Q}HPO to %si:%sp failed: %ST %ts"',
     "option dontlog-normal",
     "option log-separate-errors",  # raises the level of failures, so that they also reach the proxy's own output
@@ -93,11 +94,11 @@ def configuration(routes: Routes) -> dict[str, str]:
     sections = [
         section_text("global", (*_GLOBAL, *buffers, *scripts, *(_NO_SESSION_RESUMPTION if verifies_clients else ()))),
         request_log.RING,
-        section_text("defaults", (*_DEFAULTS, *hold.FRONTEND_DEFAULTS)),
+        section_text("defaults", (*_DEFAULTS, "log global", *hold.FRONTEND_DEFAULTS)),
         section_text("frontend idle", ['bind "unix@${RUN}/idle"']),  # HAProxy needs at least one frontend to start
         *served,
         *([f"# generation {routes.generation}\n"] if routes.generation else ()),
-        section_text("defaults", _DEFAULTS),
+        section_text("defaults", (*_DEFAULTS, _BACKEND_LOG)),
         *([forward_auth.RELAY] if has_auth else ()),
         section_text(f"backend {matches.UNMATCHED}", (request_log.SILENT, filters.answer(404))),
         section_text(f"backend {filters.RATES}", [rates]),

@@ -27,7 +27,8 @@ end
 
 local function log_failure(txn, server)
     local path = txn.sf:capture_req_uri():gsub("^%a+://[^/]*", ""):gsub("%?.*", "")
-    txn:Warning(('%s %s "%s" to %s failed: 502 SH'):format(txn.sf:src(), txn.sf:capture_req_method(), path, server))
+    local line = '%s %s "%s" to %s failed: 502 SH'
+    txn:log(core.err, line:format(txn.sf:src(), txn.sf:capture_req_method(), path, server))
     -- HAProxy has discarded its own line for the request log. request_log.py has the format.
     local now = txn.f:date(0, "us")
     local route = ("- %s %s 5 -"):format(txn.f:be_name(), txn:get_var("txn.to"))

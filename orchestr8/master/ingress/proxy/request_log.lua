@@ -10,7 +10,7 @@ do
     local TIMEOUT_MILLISECONDS = 4000 -- a client that leaves sooner has probably just moved on
     local REPORTS_AFTER_REQUEST = 3 -- outlasts the sampling, which can leave out the last requests of a flood
     local CLIENT_LEFT, BAD_GATEWAY = 499, 502
-    local END_MARK = "end of the request log"
+    local END_MARK, END_MARKS_MAX = "end of the request log", 150
     -- An RFC 5424 header comes first. A line of no_replay.lua has "- " in place of the structured data.
     local LINE = "^<%d+>1 %S+ %S+ %S+ %S+ %S+ %-? ?%[request (%S+) (%S+) (%S+) (%S+) (%S+) (%d+) (%S+) (%S+) (%S+) (%S+)"
         .. " (%S+) ?(%S*)"
@@ -144,7 +144,7 @@ do
     end)
 
     core.register_task(function()
-        local looks = 0
+        local looks, marks = 0, 0
         while is_reading do
             core.msleep(LOOK_MILLISECONDS)
             looks = looks + 1
@@ -154,6 +154,10 @@ do
             end
             if has_drained then
                 core.Debug(END_MARK) -- only the task that reads a socket can close it
+                marks = marks + 1
+                if marks > END_MARKS_MAX then -- the reader has stalled, and its session would keep the process alive
+                    os.exit(0)
+                end
             end
         end
     end)

@@ -181,3 +181,15 @@ def test_no_request_is_lost_or_logged_twice_across_reloads(tmp_path, echoes, den
             assert proxy.ask(HTTP, "reloaded.lab", f"/{number}").status == 200
         until("the old processes have exited", lambda: list(map(has_ended, pids[:-1])), holds=all)
         assert sorted(each.path for each in _wait_for(proxy, "reloaded.lab", 4)) == ["/0", "/1", "/2", "/3"]
+
+
+def test_an_old_process_with_hundreds_of_sites_exits(tmp_path, echoes):
+    """HAProxy logs a line for each backend when it stops."""
+    hosts = [f"site-{number}.lab" for number in range(100)]
+    with running_proxy(tmp_path) as proxy:
+        proxy.serve(_routes(echoes.start("web"), *hosts))
+        old = proxy.pid
+        assert proxy.ask(HTTP, hosts[0], "/last").status == 200
+        proxy.serve(_routes(echoes.start("web"), *hosts))
+        until("the old process has exited", lambda: has_ended(old), holds=bool, seconds=10)
+        assert [each.path for each in _wait_for(proxy, hosts[0], 1)] == ["/last"]
