@@ -43,6 +43,12 @@ _WAITING = "waiting for the leader"
 
 
 def operations_in(view: View, namespace: str | None = None) -> list[Operation]:
+    if namespace is None:
+        return list(view.derived(frozenset({STORED_KIND}), _decode_operations))
+    return _decode_operations(view, namespace)
+
+
+def _decode_operations(view: View, namespace: str | None = None) -> list[Operation]:
     stored = view.stored_list(STORED_KIND, namespace)
     return [Operation.of(each.obj) for each in stored if isinstance(each.obj, CustomObject)]
 

@@ -16,7 +16,6 @@ from orchestr8.api.application import (
     DOWN,
     FINALIZER,
     RELEASING,
-    STORED_KIND,
     Application,
     ApplicationSource,
     ApplicationSpec,
@@ -55,7 +54,7 @@ from orchestr8.master.operations.route import cancel_step, new_operation, operat
 from orchestr8.master.operations.runner import LeaderJob, StartedJob
 from orchestr8.master.operations.writes import propose_steps
 from orchestr8.master.sources.branches import combined_step
-from orchestr8.master.state.application_members import find_application
+from orchestr8.master.state.application_members import all_applications, find_application
 from orchestr8.master.state.batches import TransactionStep, key_of, put, unchanged
 from orchestr8.master.state.concealment import conceal, reveal
 from orchestr8.store.command import Delete
@@ -63,11 +62,8 @@ from orchestr8.store.view import View
 
 
 def application_jobs(deps: ApiDeps) -> Iterator[LeaderJob]:
-    view = deps.store.view()
-    for _, namespace, name in (each.key for each in view.stored_list(STORED_KIND)):
-        app = find_application(view, namespace, name)
-        assert app is not None
-        meta, work = app.obj.metadata, _ApplicationWrite(deps, app)
+    for app in all_applications(deps.store.view()):
+        meta, namespace, work = app.obj.metadata, app.obj.metadata.namespace, _ApplicationWrite(deps, app)
         if meta.deletion_timestamp and FINALIZER in meta.finalizers:
             yield LeaderJob((meta.uid, app.status.writer), work.delete, namespace, report=work.report_failed_deletion)
         elif app.has_new_spec and not meta.deletion_timestamp:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Iterable
 
 from orchestr8.util.addresses import is_routable_unicast, parse_address, parse_network
@@ -34,6 +35,7 @@ def host_prefix(address: str) -> str:
     return f"{address}/{128 if is_v6(address) else 32}"
 
 
+@functools.lru_cache(maxsize=4_096)  # each change of a hold checks the addresses of all Services
 def valid_address(text: str) -> str:
     """Return the address in the kernel's notation, or "" if it is not a valid unicast host address."""
     try:
