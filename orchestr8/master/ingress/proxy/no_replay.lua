@@ -33,7 +33,8 @@ local function log_failure(txn, server)
     local now = txn.f:date(0, "us")
     local route = ("- %s %s 5 -"):format(txn.f:be_name(), txn:get_var("txn.to"))
     local outcome = ("%d %d 502 SH"):format(now // 1000, (now - txn:get_var("txn.started")) // 1000)
-    txn:Debug(("[request %s %s %s %s %s ]"):format(route, outcome, txn.f:unique_id(), txn.sf:capture_req_method(), path))
+    local id, method = txn.f:unique_id(), txn.sf:capture_req_method()
+    core.Debug(("[request %s %s %s %s %s ]"):format(route, outcome, id, method, path))
 end
 
 function NoReplay:end_analyze(txn, channel)
