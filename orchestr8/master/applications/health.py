@@ -73,6 +73,7 @@ from orchestr8.util.clock import past_time
 RECOVERING, AWAITING_CHECK = "Recovering", "AwaitingCheck"  # site_checks.py ends the second
 _CHECK_SECONDS_MAX = 90  # a check that fails is stored sooner
 _START_SECONDS = HOLD_SECONDS_MAX  # for as long as the proxies hold the requests of a pod that is replaced
+_ROUTE_SECONDS = 10  # for a new Ingress, such as that of a clone, to get its address
 _CRASH_SECONDS = 15  # without a readiness probe, a crashing container is ready for a moment after each restart
 _QUEUE_SECONDS = 30  # a wake that has waited this long for memory is about to fail its requests
 _CAUSE_CHARS = 300
@@ -116,13 +117,9 @@ class HealthJudge:
         pods = list(self._pod_findings())
         if pods and not self._was_unhealthy and (work := self._planned_work()):
             pods = [HealthVerdict(STARTING, "PlannedWork", work)]
-        starting = [each for each in pods if each.health == STARTING]
-        found = [
-            *self._data_findings(),
-            *(each for each in pods if each not in starting),
-            *self._route_findings(),
-            *self._site_findings(),
-        ]
+        findings = [*self._data_findings(), *pods, *self._route_findings(), *self._site_findings()]
+        starting = [each for each in findings if each.health == STARTING]
+        found = [each for each in findings if each.health != STARTING]
         if not found:
             recovery = None if starting else self._recovery()
             if recovery and recovery.reason == AWAITING_CHECK and self._has_never_worked:
@@ -299,7 +296,10 @@ class HealthJudge:
         for ingress in self._members.labelled(Ingress):
             hosts, why = served_hosts(ingress), f"orchestr8 why {quote(title_of(ingress))} -n {self._namespace}"
             if not (ingress.status.load_balancer and ingress.status.load_balancer.ingress):
-                yield HealthVerdict(DOWN, NOT_SERVED, f"no proxy serves {title_of(ingress)}", why)
+                if self._was_unhealthy or self._seconds_since(ingress.metadata.creation_timestamp) >= _ROUTE_SECONDS:
+                    yield HealthVerdict(DOWN, NOT_SERVED, f"no proxy serves {title_of(ingress)}", why)
+                else:
+                    yield HealthVerdict(STARTING, STARTING, f"{title_of(ingress)} is waiting for its address")
             for host in hosts:
                 health = DOWN if host == hosts[0] else DEGRADED
                 if (owner := owners.get(host)) and owner.namespace != self._namespace and not owner.shared:

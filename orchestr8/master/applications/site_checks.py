@@ -145,9 +145,8 @@ class _Watch:
         self._own_turn = zlib.crc32(repr(key).encode())
         self.doubted_turn: int | None = None  # replaces its own turn until that proxy has answered
         first_at = now + self._own_turn % (site_health.CHECK_SECONDS - _TICK_SECONDS)  # spreads the checks
-        self.checks = CheckRecord(
-            site.failure(of_requests=False), now if site.failures or site.has_outage else first_at
-        )
+        is_urgent = site.failures or site.has_outage or site.awaited_since
+        self.checks = CheckRecord(site.failure(of_requests=False), now if is_urgent else first_at)
         self.requests = RequestRecord(key[1], site.failure(of_requests=True), now)
         self.suspected: tuple[int, float] | None = None  # the turn of a proxy that has failed for the site, and when
 
