@@ -132,7 +132,7 @@ def measure_idle(copies: Copies, sizes: Sizes) -> list[Figure]:
     copies.wait_until_asleep()
     health = [each["status"]["health"] for each in copies.shop.cluster.api.items(_APPLICATIONS)]
     assert health == ["Sleeping"] * (1 + sizes.copies), health
-    time.sleep(sizes.idle_seconds / 2)  # for Podman's service and replaced proxies to exit
+    time.sleep(sizes.idle_seconds)  # for the volumes to rest, and Podman's service and replaced proxies to exit
     before = machine.host_cpu_seconds(copies.host)
     time.sleep(sizes.idle_seconds)
     percent = 100 * (machine.host_cpu_seconds(copies.host) - before) / sizes.idle_seconds
