@@ -155,10 +155,10 @@ class HealthJudge:
             [*self._members.workloads, *self._members.databases],
             "it is asleep and cannot wake, because",
         )
-        for each in self._members.databases:
-            if not each.spec.replicas and not self._planned_work():
-                cause = f"its database {each.metadata.name} is scaled to 0 replicas"
-                yield HealthVerdict(DEGRADED, DATABASE_UNAVAILABLE, cause, scale_up_remedy(each))
+        for server in self._members.databases:
+            if not server.spec.replicas and not self._planned_work():
+                cause = f"its database {server.metadata.name} is scaled to 0 replicas"
+                yield HealthVerdict(DEGRADED, DATABASE_UNAVAILABLE, cause, scale_up_remedy(server))
         for each in workloads:
             if isinstance(each, Deployment) and is_asleep(each) and (obstacle := find_wake_obstacle(self._view, each)):
                 name, state = obstacle

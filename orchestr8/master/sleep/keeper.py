@@ -143,7 +143,8 @@ class _Keeper:
             if group.reason in (WAKE_QUEUED, WAKING):
                 known.wanted_at = known.wanted_at or now
             elif known.wanted_at is not None:  # TCP doubles its pause, so that is as long as the wake at most
-                known.wanted_at, known.retried_by = None, 2 * now - known.wanted_at + _RETRY_SECONDS
+                known.retried_by = 2 * now - known.wanted_at + _RETRY_SECONDS
+                known.wanted_at = None
         known.is_wanted &= is_asleep(group.main)
         return known
 
