@@ -98,10 +98,6 @@ class Copies:
 
         until("every pod has stopped", count_awake, holds=lambda count: not count, seconds=600, step=1)
 
-    def count_wakes(self) -> int:
-        events = self.shop.cluster.api.items("/api/v1/events?fieldSelector=reason%3DSuccessfulCreate")
-        return sum(each.get("count", 1) for each in events if each["involvedObject"]["name"].startswith("shop-"))
-
 
 @contextlib.contextmanager
 def open_copies(sizes: Sizes) -> Iterator[Copies]:
@@ -171,11 +167,10 @@ def measure_races(copies: Copies, sizes: Sizes) -> list[Figure]:
         return visits
 
     copies.wait_until_asleep()
-    before = copies.count_wakes()
     with ThreadPoolExecutor(sizes.racing) as pool:
         seconds = [each.seconds for visits in pool.map(race, range(sizes.racing)) for each in visits]
-    wakes = Series("wakes", [copies.count_wakes() - before])
-    return [Figure(f"{len(seconds)} requests around falling asleep, each stored once", "s", seconds, beside=[wakes])]
+    held = Series("took over 0.5 s", [sum(each > 0.5 for each in seconds)])
+    return [Figure(f"{len(seconds)} requests around falling asleep, each stored once", "s", seconds, beside=[held])]
 
 
 def main() -> int:
