@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from orchestr8.cli.applications.builds.request import BuiltImage
-from orchestr8.cli.applications.deploy import application
 from tests.simulation.procedures.harness import simulated_cluster
 
 IMAGE = "localhost/built:1"
@@ -15,7 +14,7 @@ async def test_later_builds_get_the_current_values(tmp_path, autojump_clock, mon
         return BuiltImage(IMAGE, (), (), "amd64"), None
 
     builds = []
-    monkeypatch.setattr(application, "prepare_image", prepare_image)
+    monkeypatch.setattr("orchestr8.cli.applications.builds.images.prepare_image", prepare_image)
     (directory := tmp_path / "kiosk").mkdir()
     (directory / "package.json").write_text('{"scripts": {"build": "vite build"}, "devDependencies": {"vite": "7"}}')
     (tmp_path / "live.env").write_text("VITE_API=file\nPASSWORD=a\n")

@@ -10,7 +10,6 @@ import pytest
 
 from orchestr8.api.well_known import CLONE_OF
 from orchestr8.cli.applications.builds.request import BuiltImage
-from orchestr8.cli.applications.deploy import application
 from orchestr8.errors import BadRequest
 from orchestr8.worker.agent.node.builds.service import BuildService
 from tests.simulation.combinations.images import PORT, dockerfile
@@ -30,7 +29,7 @@ def builds(monkeypatch):
         return BuiltImage(IMAGE, (), (), "amd64"), None
 
     found = []
-    monkeypatch.setattr(application, "prepare_image", prepare_image)
+    monkeypatch.setattr("orchestr8.cli.applications.builds.images.prepare_image", prepare_image)
     return found
 
 
