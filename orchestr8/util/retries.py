@@ -13,7 +13,7 @@ _POLL_SECONDS_MIN, _POLLS_PER_WAIT = 0.01, 10
 
 
 def poll_pause(waited_seconds: float, longest_seconds: float) -> float:
-    """Return the pause before the next look at a condition, which lengthens the wait by at most a tenth."""
+    """Return the pause before a condition is checked again, which lengthens the wait by at most a tenth."""
     return min(max(waited_seconds / _POLLS_PER_WAIT, _POLL_SECONDS_MIN), longest_seconds)
 
 
