@@ -190,6 +190,9 @@ class FakeHost:
         await trio.lowlevel.checkpoint()
         return True
 
+    async def wake_proxy(self, pod_uid: str) -> None:
+        await trio.lowlevel.checkpoint()
+
     async def read_proxy_reports(self, pod_uid: str) -> list[ProxyReport]:
         await trio.lowlevel.checkpoint()
         return []

@@ -25,6 +25,7 @@ from orchestr8.api.network.site_traffic import PROXY_FILE
 from orchestr8.master.ingress.proxy import haproxy, secret
 from orchestr8.master.ingress.proxy.pods import SUPERVISOR, SUPERVISOR_KEY
 from orchestr8.master.ingress.routes.model import Certificate, Routes
+from orchestr8.worker.agent.host.proxy_files import wake_supervisor
 from tests.cluster.api import until
 from tests.support import denied_signals
 from tests.support.echoes import Echoes, joined, load_certificate
@@ -73,7 +74,8 @@ class Proxy:
         )
         self._haproxy, launchers = selected_haproxy(), directory / "bin"
         path = f"{launchers}:{os.environ['PATH']}"
-        self._environment = {"PATH": path, "LOOK_SECONDS": "0.01", "REST_SECONDS": "0.01", **environment}
+        pauses = dict.fromkeys(("LOOK_SECONDS", "QUIET_SECONDS", "REST_SECONDS"), "0.01")
+        self._environment = {"PATH": path, **pauses, **environment}
         self._supervisor: subprocess.Popen[bytes] | None = None
         self._version, self._pids = "", set()
         self.denied = ""
@@ -109,6 +111,7 @@ class Proxy:
         for name in (secret.ARCHIVE_KEY, secret.VERSION_KEY):
             (self._config / "next").write_bytes(data[name])
             (self._config / "next").rename(self._config / name)
+        wake_supervisor(self._run)
         return data[secret.VERSION_KEY].decode().strip()
 
     def offer(self, files: Mapping[str, str]) -> str:

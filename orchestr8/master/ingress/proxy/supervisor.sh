@@ -14,11 +14,11 @@
 
 config=$1 data=$2
 export RUN=$3 ADDRESS=${ADDRESS:-0.0.0.0}
-look_seconds=${LOOK_SECONDS:-0.1}
+look_seconds=${LOOK_SECONDS:-0.1} quiet_seconds=${QUIET_SECONDS:-0.5}
 rest_seconds=${REST_SECONDS:-1}  # between the reloads of a burst
 burst_seconds=${BURST_SECONDS:-1}
 looks_until_retry=50
-looks_until_update=${LOOKS_UNTIL_UPDATE:-600}
+looks_until_update=${LOOKS_UNTIL_UPDATE:-120}
 old_processes_max=${OLD_PROCESSES_MAX:-100}
 export DRAIN_SECONDS=${DRAIN_SECONDS:-30}  # without signals: how long an old process may finish its connections
 overdue_seconds=${OVERDUE_SECONDS:-30}  # after that
@@ -29,11 +29,18 @@ authorities=/etc/ssl/certs/ca-certificates.crt
 current='' alone='' old=() tried='' refusal='' looks=0 quiet_looks=0 burst_until=0
 no_signals_since='' generation=0 current_run=$RUN retirer=() deadlines=()
 umask 077
-rm -f "$RUN/never" "$RUN/alone"
-mkfifo "$RUN/never"
-exec 3>&1 4<>"$RUN/never"
+rm -f "$RUN/never" "$RUN/wake" "$RUN/alone"
+mkfifo "$RUN/never" "$RUN/wake"
+exec 3>&1 4<>"$RUN/never" 5<>"$RUN/wake"
 
 pause() { read -r -t "$1" -u 4; }  # unlike sleep, it starts no process
+
+# The worker writes a line when it has updated CONFIG, so an idle proxy need not look often.
+wait_for_change() {
+    local seconds=$quiet_seconds
+    [[ $refusal || ${old[0]} ]] && seconds=$look_seconds
+    read -r -t "$seconds" -u 5
+}
 
 # Unlike `kill -0`, this works where signals are denied.
 is_alive() {
@@ -156,7 +163,7 @@ finish() {
     while forget_ended; ((${#old[@]})); do pause "$look_seconds"; done
     exit 0
 }
-trap 'stopping=1' TERM INT
+trap 'stopping=1; echo >&5' TERM INT
 
 choose_how_to_retire
 until [[ $stopping ]]; do
@@ -185,7 +192,7 @@ until [[ $stopping ]]; do
         ((SECONDS < burst_until)) && pause "$rest_seconds"
         burst_until=$((SECONDS + burst_seconds))
     else
-        pause "$look_seconds"
+        wait_for_change
     fi
 done
 finish

@@ -220,6 +220,10 @@ class Host(Protocol):
         """Replace a proxy pod's list of holds. Return False if that fails, as it does until the pod has its volumes."""
         ...
 
+    async def wake_proxy(self, pod_uid: str) -> None:
+        """Have a proxy pod notice at once that its configuration has been updated."""
+        ...
+
     async def read_proxy_reports(self, pod_uid: str) -> list[ProxyReport]:
         """Return what the processes of a proxy pod report about the Services that they hold."""
         ...

@@ -164,6 +164,10 @@ class LinuxHost:
         directory = await self._in_thread(self._files.mounted_empty_dir, pod_uid, proxy_files.PROXY_VOLUME)
         return directory is not None and await self._in_thread(proxy_files.write_holds, directory, text)
 
+    async def wake_proxy(self, pod_uid: str) -> None:
+        if directory := await self._in_thread(self._files.mounted_empty_dir, pod_uid, proxy_files.PROXY_VOLUME):
+            await self._in_thread(proxy_files.wake_supervisor, directory)
+
     async def read_proxy_reports(self, pod_uid: str) -> list[proxy_files.ProxyReport]:
         directory = await self._in_thread(self._files.mounted_empty_dir, pod_uid, proxy_files.PROXY_VOLUME)
         return await self._in_thread(proxy_files.read_reports, directory) if directory is not None else []

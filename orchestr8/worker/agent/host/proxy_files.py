@@ -17,6 +17,7 @@ from pathlib import Path
 import msgspec
 
 from orchestr8.util.atomic_files import replace_file
+from orchestr8.util.descriptors import closing_fd
 
 PROXY_VOLUME = "run"
 HELD, USED = "held", "used"  # the two kinds of report
@@ -47,6 +48,14 @@ def write_holds(directory: Path, text: str) -> bool:
     except OSError:
         return False
     return True
+
+
+def wake_supervisor(directory: Path) -> None:
+    """Have the proxy's supervisor look at its configuration now. Without this, it does so a little later."""
+    with contextlib.suppress(OSError), closing_fd(os.open(directory / "wake", os.O_PATH | os.O_NOFOLLOW)) as found:
+        if stat.S_ISFIFO(os.fstat(found).st_mode):  # checked first, because even opening a device can have an effect
+            with closing_fd(os.open(f"/proc/self/fd/{found}", os.O_WRONLY | os.O_NONBLOCK)) as pipe:
+                os.write(pipe, b"\n")
 
 
 def read_reports(directory: Path, kind: str = HELD) -> list[ProxyReport]:

@@ -16,7 +16,7 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.well_known import PROXY_LABEL
 from orchestr8.rpc.methods.workers import HoldParams, HoldState
 from orchestr8.util.clock import Clock
-from orchestr8.worker.agent.host.proxy_files import ProxyReport, read_reports, write_holds
+from orchestr8.worker.agent.host.proxy_files import ProxyReport, read_reports, wake_supervisor, write_holds
 from orchestr8.worker.agent.node.request_holds import RequestHolds, hold_state
 
 ADDRESSES = {("shop", "web"): "10.96.0.1", ("shop", "db"): "10.96.0.2", ("blog", "web"): "10.96.0.3"}
@@ -153,3 +153,20 @@ def test_links_and_fifos_in_the_directory_of_the_pod_are_not_followed(tmp_path):
         (directory / name).symlink_to(outside)
     assert [(each.is_current, each.in_flight) for each in read_reports(directory)] == [(True, {"10.96.0.1": 1})]
     assert write_holds(directory, "") and outside.read_text() == "10.96.0.1 7\n"
+
+
+def test_only_a_fifo_in_the_directory_itself_wakes_the_supervisor(tmp_path):
+    os.mkfifo(outside := tmp_path / "outside")
+    wake = tmp_path / "wake"
+    with open(outside, "rb", buffering=0, opener=lambda name, _: os.open(name, os.O_RDWR | os.O_NONBLOCK)) as reader:
+        wake.symlink_to(outside)
+        wake_supervisor(tmp_path)
+        assert reader.read() is None
+        outside.replace(wake)
+        wake_supervisor(tmp_path)
+        assert reader.read(10) == b"\n"
+    wake_supervisor(tmp_path)  # without a reader
+    wake.unlink()
+    wake.touch()
+    wake_supervisor(tmp_path)
+    assert wake.read_bytes() == b""

@@ -306,3 +306,11 @@ def test_a_signal_that_fails_unexpectedly_restarts_the_container_once(tmp_path, 
         wait_ended(before)
         assert proxy.ask(HTTP, "h.com").backend == "d"
         wait_for_denied_signals(proxy)
+
+
+def test_idle_supervisor_reloads_without_waiting_for_its_next_poll(tmp_path, echoes):
+    with running_proxy(tmp_path, QUIET_SECONDS="3600") as proxy:
+        proxy.serve(routes(echoes.start("v0")))
+        first = proxy.pid
+        proxy.serve(routes(echoes.start("v1")))
+        assert proxy.pid != first
