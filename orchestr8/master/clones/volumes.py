@@ -47,7 +47,7 @@ from orchestr8.master.storage.access.csi_access import current_user
 from orchestr8.master.storage.backups.hook import audit_exec, run_silently
 from orchestr8.master.storage.provisioning.bindings import bound_volume
 from orchestr8.master.storage.provisioning.new_volumes import choose_node, placed_on, provision_local_volume
-from orchestr8.master.storage.recovery.history import database_claims, database_on, read_history
+from orchestr8.master.storage.recovery.history import database_on, read_history_at
 from orchestr8.master.storage.snapshots.sources import CLONE_FROM, is_settled, volume_of_claim
 from orchestr8.master.storage.transfer.sources import LATEST
 from orchestr8.master.volume_rules import matching as rules
@@ -64,7 +64,7 @@ async def with_earlier_versions(session: CloneSession, documents: list[Document]
     for deployment in (each for each in documents if each["kind"] == "Deployment"):
         if not (database := Database.of(deployment)) or not (claim := found.get((CLAIM, database.claim))):
             continue
-        history = await read_history(session.deps, session.run.requester, session.source, database_claims(database))
+        history = await read_history_at(session.deps, session.run.requester, session.source, database.claim, at)
         if not is_skipped(claim) and (name := history.claim_at(at)) != database.claim:
             earlier = database_on(session.view, session.source, database, name)
             found["Deployment", database.name] = serving(deployment, earlier)

@@ -18,7 +18,7 @@ from orchestr8.master.applications.requester import RequesterApi
 from orchestr8.master.past.scope import RewindSubject
 from orchestr8.master.storage.health.backups import backup_remedy
 from orchestr8.master.storage.recovery.choice import ClaimVersions, DataMoment, EarlierClaimData
-from orchestr8.master.storage.recovery.history import database_claims, database_on, read_history
+from orchestr8.master.storage.recovery.history import database_claims, database_on, read_history, read_history_at
 from orchestr8.master.storage.recovery.versions import read_versions
 from orchestr8.master.storage.transfer.restore import ClaimRestore
 from orchestr8.master.storage.transfer.sources import LATEST, present_volume
@@ -67,7 +67,7 @@ async def versions_at(
     """Return the versions of the claim that the database used at a time."""
     if not present.needs_target(moment):
         return present
-    history = await read_history(api.deps, api.identity, api.namespace, database_claims(database))
+    history = await read_history_at(api.deps, api.identity, api.namespace, database.claim, moment.at)
     claim = history.claim_at(moment.at)
     is_present = claim == database.claim or present.stored_before(moment.at)
     if is_present and not ((exact := history.replay_until(moment.at)) and exact.claim != database.claim):

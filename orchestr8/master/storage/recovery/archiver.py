@@ -17,7 +17,7 @@ from orchestr8.api.storage.backup_status import ArchiveStatus, VolumeBackupStatu
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.applications.databases.engines import POSTGRES
-from orchestr8.applications.databases.objects import DATABASE_LABEL, ENGINE_LABEL
+from orchestr8.applications.databases.objects import ENGINE_LABEL
 from orchestr8.backup.restic import messages as restic_rpc
 from orchestr8.backup.restic.address import volume_repository
 from orchestr8.backup.restic.messages import Repository
@@ -29,7 +29,7 @@ from orchestr8.master.storage import listing
 from orchestr8.master.storage.access import lock_steps
 from orchestr8.master.storage.access.streams import call_restic
 from orchestr8.master.storage.backups.runner import BackupRunner
-from orchestr8.master.storage.recovery.history import is_archived, read_history, related_claims, wal_node
+from orchestr8.master.storage.recovery.history import is_archived, read_history, related_claims, server_pods, wal_node
 from orchestr8.master.storage.recovery.points import KEEP_WAL_FOR
 from orchestr8.master.volume_rules.backup_target import read_target, target_repository
 from orchestr8.master.volume_rules.volume_backups import claim_of, status_in
@@ -147,8 +147,7 @@ class _Archiver:
         return target_repository(self._deps.store.view(), volume_repository(self._claim.namespace, self._claim.name))
 
     def _pods(self) -> list[Pod]:
-        pods = lock_steps.pods_using(self._deps.store.view(), (self._volume,))
-        return [pod for pod in pods if DATABASE_LABEL in pod.metadata.labels]
+        return server_pods(self._deps.store.view(), self._volume)
 
     def _status(self) -> VolumeBackupStatus:
         target = read_target(view := self._deps.store.view())

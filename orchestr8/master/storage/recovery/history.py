@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import datetime as dt
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 
 import trio
 
 from orchestr8.api.cluster.node import Node
+from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.backup_policy import is_opted_out
 from orchestr8.api.storage.layout import BTRFS, WAL_FEATURE, layout_of
@@ -17,6 +19,7 @@ from orchestr8.api.workloads.replicas import ReplicaSet
 from orchestr8.applications.databases.engines import ENGINES, POSTGRES
 from orchestr8.applications.databases.objects import (
     CONTAINER,
+    DATABASE_LABEL,
     ENGINE_LABEL,
     OLDEST_POSTGRES,
     Database,
@@ -27,10 +30,11 @@ from orchestr8.backup.restic import messages as restic_rpc
 from orchestr8.backup.restic.address import volume_repository
 from orchestr8.backup.restic.messages import BackupRecord, ListRequest, Repository
 from orchestr8.backup.wal.archive import list_uploads
-from orchestr8.errors import BadRequest, Orchestr8Error
+from orchestr8.errors import BadRequest, Conflict, Orchestr8Error
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.authorization import is_admin
 from orchestr8.master.apiserver.deps import FeatureDeps
+from orchestr8.master.storage.access import lock_steps
 from orchestr8.master.storage.access.streams import call_restic, receive_response
 from orchestr8.master.storage.backups.catalog import list_backups, read_on_master
 from orchestr8.master.storage.recovery.instants import ClaimPast
@@ -83,10 +87,30 @@ def is_archived(view: View, volume: PersistentVolume) -> bool:
     return claim.metadata.labels.get(ENGINE_LABEL) == POSTGRES and layout_of(volume).fs_type == BTRFS
 
 
-async def read_history(
-    deps: FeatureDeps, requester: Identity | None, namespace: str, claims: Sequence[str]
+def server_pods(view: View, volume: PersistentVolume) -> list[Pod]:
+    return [pod for pod in lock_steps.pods_using(view, (volume,)) if DATABASE_LABEL in pod.metadata.labels]
+
+
+async def read_history_at(
+    deps: FeatureDeps, requester: Identity, namespace: str, claim: str, at: dt.datetime
 ) -> DataHistory:
-    """Return what the requester may restore. The claims need not exist."""
+    """Return enough of the history of the claim's database to choose its data for a time.
+
+    Each major version has a repository of its own. The others cannot matter if the present pod was serving then.
+    """
+    volume = sources.present_volume(view := deps.store.view(), namespace, claim)
+    if volume and any(pod.metadata.created_seconds + 1 < at.timestamp() for pod in server_pods(view, volume)):
+        history = await read_history(deps, requester, namespace, [claim], at)
+        with suppress(Conflict):  # the edge of the gap may be in another version
+            if history.replay_until(at):
+                return history
+    return await read_history(deps, requester, namespace, related_claims(claim), at)
+
+
+async def read_history(
+    deps: FeatureDeps, requester: Identity | None, namespace: str, claims: Sequence[str], at: dt.datetime | None = None
+) -> DataHistory:
+    """Return what the requester may restore, at least up to ``at``. The claims need not exist."""
     view = deps.store.view()
     now = deps.clock.now()
     archives = {}
@@ -97,7 +121,7 @@ async def read_history(
         backups = await list_backups(view, deps.sessions, namespace, claim, volume) if read_target(view) else []
         if requester is None or not is_admin(requester, view):
             backups = [each for each in backups if not sources.is_of_earlier_namespace(view, namespace, each, volume)]
-        archives[claim] = await read_archive(deps, namespace, claim, backups)
+        archives[claim] = await read_archive(deps, namespace, claim, backups, at)
 
     await _read_each(claims, read)
     return DataHistory([archives[each] for each in claims], now)
@@ -129,22 +153,30 @@ async def _read_each(claims: Sequence[str], read: Callable[[str], Awaitable[None
         raise group.exceptions[0] from None
 
 
-async def read_archive(deps: FeatureDeps, namespace: str, claim: str, backups: Sequence[BackupRecord]) -> ClaimArchive:
-    """Have the volume's node upload its newest WAL, and list the uploads."""
+async def read_archive(
+    deps: FeatureDeps, namespace: str, claim: str, backups: Sequence[BackupRecord], at: dt.datetime | None = None
+) -> ClaimArchive:
+    """List the uploads. The volume's node first uploads its newest WAL, unless the archive already reaches ``at``."""
     if all(each.base is None for each in backups):
         return ClaimArchive(claim, backups)
     view, state = deps.store.view(), restic_rpc.WalState()
     volume = sources.present_volume(view, namespace, claim)
     repository = target_repository(view, volume_repository(namespace, claim))
     node = wal_node(view, volume)
+
+    async def list_archive() -> ClaimArchive:
+        uploads = await _uploads(deps, node, restic_rpc.wal_repository(repository))
+        now = deps.clock.now()
+        return ClaimArchive(claim, backups, [each for each in uploads if not is_future(each.at, now)], state.head)
+
     if node and volume is not None and is_archived(view, volume):
+        if at is not None and (archive := await list_archive()).reaches_beyond(at):
+            return archive
         request = restic_rpc.WalUploadRequest(volume.metadata.name, repository)
         with trio.move_on_after(_FLUSH_SECONDS), suppress(Orchestr8Error):  # the earlier times are still usable
             while (state := await call_restic(deps.sessions, node, restic_rpc.WAL_UPLOAD, request)).behind_since:
                 pass
-    uploads = await _uploads(deps, node, restic_rpc.wal_repository(repository))
-    now = deps.clock.now()
-    return ClaimArchive(claim, backups, [each for each in uploads if not is_future(each.at, now)], state.head)
+    return await list_archive()
 
 
 async def _uploads(deps: FeatureDeps, node: str, repository: Repository) -> list[restic_rpc.WalUpload]:

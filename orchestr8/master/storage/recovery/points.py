@@ -43,6 +43,12 @@ class ClaimArchive:
             self._oldest_segment[each.id] = self._oldest_segment[each.parent] if is_linked else each.first
             self._by_id[each.id] = each
 
+    def reaches_beyond(self, at: dt.datetime) -> bool:
+        """Return whether a later upload cannot change the data as of a time."""
+        first = int(at.timestamp()) + 1
+        runs = ((run, int(each.at.timestamp())) for each in self.uploads for run in each.runs)
+        return any(max(first, run.start) <= min(run.end, uploaded) for run, uploaded in runs)
+
     def bases_for(self, upload: WalUpload, run: int) -> Iterator[BackupRecord]:
         """Yield the backups from which an unbroken WAL leads to this run of the upload.
 

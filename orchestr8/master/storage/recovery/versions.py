@@ -56,7 +56,7 @@ async def with_target(
     """Add the backups and the archive, if the choice for this moment depends on them."""
     if versions.target is not None or read_target(deps.store.view()) is None or not versions.needs_target(moment):
         return versions
-    return versions._replace(target=await read_history(deps, requester, namespace, [versions.claim]))
+    return versions._replace(target=await read_history(deps, requester, namespace, [versions.claim], moment.at))
 
 
 def check_settled(view: View, namespace: str, claim: str) -> None:

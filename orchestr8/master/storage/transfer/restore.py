@@ -44,7 +44,11 @@ from orchestr8.master.storage.backups.runner import doubt_backups
 from orchestr8.master.storage.health.backups import backup_remedy
 from orchestr8.master.storage.provisioning.volume_growth import choose_class
 from orchestr8.master.storage.recovery.choice import DataMoment, EarlierClaimData, describe_choice
-from orchestr8.master.storage.recovery.history import read_archive, read_history, related_claims, wal_node
+from orchestr8.master.storage.recovery.history import (
+    read_archive,
+    read_history_at,
+    wal_node,
+)
 from orchestr8.master.storage.recovery.instants import describe_gap, group_of, span_of
 from orchestr8.master.storage.recovery.points import RecoveryPoint, show_time
 from orchestr8.master.storage.recovery.versions import present_span, read_versions
@@ -207,7 +211,7 @@ class ClaimRestore:
         deps, moment = self._deps, DataMoment(at)
         versions = (await read_versions(deps, namespace, [name]))[name]
         if versions.needs_target(moment):
-            history = await read_history(deps, self._requester, namespace, related_claims(name))
+            history = await read_history_at(deps, self._requester, namespace, name, at)
             if (then := history.claim_at(at)) != name:
                 raise Conflict(f"the database used the claim {then} then: use `orchestr8 database restore NAME`")
             versions = versions._replace(target=history)

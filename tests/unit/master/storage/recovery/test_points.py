@@ -50,6 +50,13 @@ def test_idle_time_counts_only_if_the_volume_confirms_it():
         chosen(900, ClaimArchive("db", *contents))
 
 
+def test_archive_reaches_only_beyond_the_seconds_before_its_last_write():
+    running = ClaimArchive("db", [], [upload(30, 1, 1, (1, 20))])
+    assert [running.reaches_beyond(time(each)) for each in (19, 20, 25)] == [True, False, False]
+    restarted = ClaimArchive("db", [], [upload(30, 1, 1, (1, 10, True), (21, 20))])
+    assert not restarted.reaches_beyond(time(15))
+
+
 def test_later_upload_cannot_claim_the_past():
     archive = ClaimArchive("db", [base(10, 1)], [upload(50, 1, 1), upload(60, 1, 1, (1, 15), (16, 60))])
     assert chosen(40, archive) == "b10 u50"
