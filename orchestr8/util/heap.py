@@ -1,4 +1,4 @@
-"""Return freed memory to the system. glibc otherwise keeps a daemon at its peak size. Source: mallopt(3)."""
+"""Decide when freed memory returns to the system. glibc keeps a daemon at its peak size. Source: mallopt(3)."""
 
 from __future__ import annotations
 
@@ -6,7 +6,8 @@ import ctypes
 import gc
 import time
 
-_M_ARENA_MAX = -8
+_M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD, _M_ARENA_MAX = -1, -3, -8
+_KEPT_BYTES = 16 << 20
 _COLLECT_CPU_SECONDS_MIN, _COLLECT_CPU_SHARE = 10.0, 0.003
 _libc = ctypes.CDLL(None)
 _IS_GLIBC = hasattr(_libc, "malloc_trim")
@@ -16,6 +17,13 @@ def use_one_arena() -> None:
     """Make all threads share one heap. Python runs one thread at a time, so more heaps would only hold more memory."""
     if _IS_GLIBC:
         _libc.mallopt(_M_ARENA_MAX, 1)
+
+
+def keep_large_buffers() -> None:
+    """Reuse the buffers of a command that streams data. Mapping each of them anew takes half of its CPU time."""
+    if _IS_GLIBC:
+        _libc.mallopt(_M_MMAP_THRESHOLD, _KEPT_BYTES)
+        _libc.mallopt(_M_TRIM_THRESHOLD, _KEPT_BYTES)
 
 
 def release_free_pages() -> None:

@@ -12,12 +12,14 @@ import re
 import shlex
 import stat
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Annotated
 
 import msgspec
 
 from orchestr8.api.application import GitSource
+from orchestr8.cli.data.volumes.tar_files import LocalArchive
 from orchestr8.cli.output import printing
 from orchestr8.cli.output.failures import INVALID_MANIFEST, Failure
 from orchestr8.util.atomic_files import replace_file, sync_directory
@@ -84,6 +86,7 @@ class NewExport:
     def __init__(self, path: Path) -> None:
         self._path = path
         self._files: list[str] = []
+        self.known_checksums: dict[str, str] = {}  # by name, for the files that need not be read again
         if not path.exists():
             return
         if not path.is_dir() or path.stat().st_uid != os.geteuid():
@@ -116,7 +119,7 @@ class NewExport:
 
     def finish(self, index: ExportIndex, texts: Mapping[str, str]) -> None:
         texts = {INDEX: msgspec.json.format(msgspec.json.encode(index)).decode() + "\n", **texts}
-        sums = {name: _checksum(self._path, name) for name in self._files}
+        sums = {name: self.known_checksums.get(name) or _checksum(self._path, name) for name in self._files}
         for name, text in texts.items():
             replace_file(self.add(name), text.encode(), 0o600)
             sums[name] = hashlib.sha256(text.encode()).hexdigest()
@@ -159,6 +162,15 @@ class StoredExport:
                 raise self._damaged(f"{CHECKSUMS} does not list {name}")
             if _checksum(self.path, name) != self._sums[name]:
                 raise self._damaged(f"{name} does not match its checksum in {CHECKSUMS}")
+
+    def open_archive(self, name: str) -> LocalArchive:
+        """Verify a tar file. The check of an uncompressed one has the checksum too, which saves reading it twice."""
+        self._check_regular(name)
+        with suppress(Failure):
+            if (archive := LocalArchive(self.path / name)).sha256 == self._sums.get(name):
+                return archive
+        self.verify([name])
+        return LocalArchive(self.path / name)
 
     def _read_small(self, name: str) -> bytes:
         self._check_regular(name)

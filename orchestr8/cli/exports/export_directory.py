@@ -140,7 +140,8 @@ class _SavedData:
             if state.has_other_databases:
                 self._check_can_copy_files(claim, state.snapshot)
             if not state.pod or state.has_other_databases:
-                save_to_file(self._cluster, claim, self._directory.add(name := volume_file(claim)), state.snapshot)
+                path = self._directory.add(name := volume_file(claim))
+                self._directory.known_checksums[name] = save_to_file(self._cluster, claim, path, state.snapshot)
                 self._record(claim, self._directory.size_of(name))
                 self.volumes.append(claim)
         live = [claim for claim, state in held.claims.items() if not state.snapshot]

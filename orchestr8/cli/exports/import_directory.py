@@ -142,10 +142,10 @@ class _Import:
         where = str(self._export.path / OBJECTS)
         check_manifests(self._cluster, [Manifest(where, each) for each in (*self._namespace, *self._new)], True)
         images = [each for each in self._images if each.needs_file]
-        self._export.verify([*(each.image.file for each in images), *self._tar_files.values(), *self._dumps.values()])
+        self._export.verify([*(each.image.file for each in images), *self._dumps.values()])
         for each in images:
             each.check(self._export.path / each.image.file)
-        self._archives = {claim: LocalArchive(self._export.path / name) for claim, name in self._tar_files.items()}
+        self._archives = {claim: self._export.open_archive(name) for claim, name in self._tar_files.items()}
 
     def describe(self) -> None:
         for each in self._new:

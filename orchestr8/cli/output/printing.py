@@ -189,16 +189,18 @@ def format_age(seconds: float) -> str:
 class ProgressLine:
     """A progress message on stderr that appears once a command has waited for a second.
 
-    On a terminal it is one line that is updated and finally erased. Elsewhere each update is a new line.
+    On a terminal it is one line that is updated and finally erased. Elsewhere each update is a new line, except
+    that a growing size is shown only now and then.
     """
 
-    _DELAY_SECONDS = 1.0
+    _DELAY_SECONDS, _SIZE_SECONDS = 1.0, 5.0
+    _SIZES = re.compile(r"[\d.]+ (?:[KMGT]i)?B\b")
 
     def __init__(self) -> None:
         self._clock = command_deps().clock
         self._since = self._clock.monotonic_seconds()
         self._terminal = sys.stderr.isatty()
-        self._shown = ""
+        self._shown, self._shown_at = "", 0.0
 
     def __enter__(self) -> ProgressLine:
         return self
@@ -226,8 +228,10 @@ class ProgressLine:
             click.echo(f"{WIPED_LINE}{truncate(f'  {text}', room)}{clock}", err=True, nl=False)
             self._shown = text
         elif (line := " ".join((f"{text}; {reason}" if reason else text).split())) != self._shown:
-            click.echo(f"  {line}", err=True)
-            self._shown = line
+            is_same_step = self._SIZES.split(line) == self._SIZES.split(self._shown)
+            if not is_same_step or waited - self._shown_at >= self._SIZE_SECONDS:
+                click.echo(f"  {line}", err=True)
+                self._shown, self._shown_at = line, waited
 
 
 def _cell(value: Any) -> str:

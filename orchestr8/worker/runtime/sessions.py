@@ -12,6 +12,7 @@ container, that end is closed deliberately by attaching and detaching through Po
 from __future__ import annotations
 
 import contextlib
+import itertools
 import os
 import signal
 import struct
@@ -80,7 +81,7 @@ class PodmanStreams:
             data, self._early = self._early, b""
             if not data:
                 try:
-                    data = await self._stream.receive_some(64 * limits.KIB)
+                    data = await self._stream.receive_some(256 * limits.KIB)
                 except trio.BrokenResourceError:
                     data = b""
             if not data:
@@ -182,6 +183,11 @@ class OutputFrames:
         self._left = 0
 
     def feed(self, data: bytes) -> list[tuple[str, bytes]]:
+        """Adjacent frames of a channel are joined, because they are small, and each message costs a master time."""
+        runs = itertools.groupby(self._split(data), key=lambda each: each[0])
+        return [(channel, b"".join(chunk for _, chunk in run)) for channel, run in runs]
+
+    def _split(self, data: bytes) -> list[tuple[str, bytes]]:
         self._buffer += data
         chunks: list[tuple[str, bytes]] = []
         while self._buffer:

@@ -29,6 +29,7 @@ from orchestr8.cli.output.wrapping import confirm, echo
 from orchestr8.cli.transport.cluster import Cluster
 from orchestr8.cli.transport.websocket import STDIN, STDOUT, Channels
 from orchestr8.errors import BadRequest, Unavailable
+from orchestr8.util import heap
 from orchestr8.util.atomic_files import replacing
 from orchestr8.util.terminal_text import sanitized
 
@@ -43,6 +44,7 @@ class DumpTransfer:
             )
             raise Failure("only PostgreSQL and MariaDB have dumps", hint, 2)
         cluster.require_upgraded(Feature.DUMPS)
+        heap.keep_large_buffers()
         self._cluster = cluster
         self._name = database.name
         self._undo = ""

@@ -24,11 +24,13 @@ from orchestr8.cli.output.wrapping import echo
 from orchestr8.cli.transport.cluster import Cluster
 from orchestr8.client.failures import from_status
 from orchestr8.errors import Forbidden, NotFound, Orchestr8Error, Unavailable
+from orchestr8.util import heap
 from orchestr8.util.atomic_files import replacing
 from orchestr8.util.sizes import format_size
 
 _TARGET_PATH = "/api/v1/namespaces/kube-system/configmaps/orchestr8-backup-target"
 _LEFT_OUT_SHOWN = 20
+_WRITE_BYTES = 1 << 20
 _claim_argument = click.argument("claim", metavar="CLAIM", shell_complete=complete_names("persistentvolumeclaims"))
 
 
@@ -112,12 +114,14 @@ def _has_target(cluster: Cluster) -> bool:
     return True
 
 
-def save_to_file(cluster: Cluster, claim: str, path: Path, snapshot: str = "") -> None:
+def save_to_file(cluster: Cluster, claim: str, path: Path, snapshot: str = "") -> str:
+    """Return the file's SHA-256."""
     from orchestr8.worker.agent.host.volumes.archive import ArchiveCheck
 
     if path.exists():
         raise Failure(f"{path} already exists", "choose another file with -o", 4)
-    check, length_bytes, last_bytes, next_update = ArchiveCheck(), 0, b"", 0.0
+    check, length_bytes, pending = ArchiveCheck(), 0, bytearray()
+    heap.keep_large_buffers()
     try:
         with replacing(path, 0o600) as file, printing.ProgressLine() as progress:
             for chunk in cluster.api.stream(
@@ -125,20 +129,19 @@ def save_to_file(cluster: Cluster, claim: str, path: Path, snapshot: str = "") -
                 accept="application/octet-stream",
                 silent_seconds=IDLE_TIMEOUT_SECONDS,
             ):
-                received = last_bytes + chunk
-                data, last_bytes = received[:-NOTES_BYTES], received[-NOTES_BYTES:]
-                length_bytes += file.write(data)
-                check.feed(data)
-                if cluster.clock.monotonic_seconds() >= next_update:  # without a terminal, each update is a line
+                pending += chunk
+                if len(pending) >= _WRITE_BYTES + NOTES_BYTES:  # a chunk is only one TLS record
+                    length_bytes += file.write(data := bytes(pending[:-NOTES_BYTES]))
+                    del pending[:-NOTES_BYTES]
+                    check.feed(data)
                     progress.update(f"{format_size(length_bytes)} received")
-                    next_update = cluster.clock.monotonic_seconds() + 1
-            if (notes := decode_notes(last_bytes)) is None:
-                length_bytes += file.write(last_bytes)
-                check.feed(last_bytes)
+            notes = decode_notes(bytes(pending[-NOTES_BYTES:]))
+            length_bytes += file.write(data := bytes(pending if notes is None else pending[:-NOTES_BYTES]))
+            check.feed(data)
             if problem := check.problem():
                 raise Unavailable(f"the backup of {claim} is incomplete: {problem}")
     except Orchestr8Error as error:
-        if reason := decode_failure(last_bytes[-FAILURE_BYTES:]):
+        if reason := decode_failure(bytes(pending[-FAILURE_BYTES:])):
             raise Unavailable(f"the backup of {claim} is incomplete: {reason}") from error
         raise
     echo(f"wrote {path}, {format_size(length_bytes)}")
@@ -148,6 +151,7 @@ def save_to_file(cluster: Cluster, claim: str, path: Path, snapshot: str = "") -
         )
         warn_of_damage(msgspec.to_builtins(notes) | {"remedy": notes.changed and remedy}, str(path))
         note_left_out(msgspec.to_builtins(notes))
+    return check.file_sha256()
 
 
 def _row(entry: dict[str, Any]) -> list[str]:

@@ -14,6 +14,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from orchestr8.cli.output.failures import Failure
+from orchestr8.util import heap
 from orchestr8.util.compression import open_decompressed
 from orchestr8.worker.agent.host.volumes.archive import END_BYTES, ArchiveCheck, archive_end
 
@@ -23,16 +24,20 @@ _ADVICE = "use a file from `orchestr8 volume backup -o`, or from `tar -C DIRECTO
 
 
 class LocalArchive:
-    """A file that has been checked to be complete. ``size_bytes`` is the length of ``chunks``. Raises Failure."""
+    """A file that has been checked to be complete. Raises Failure.
+
+    ``size_bytes`` is the length of ``chunks``, and ``sha256`` the digest of the decompressed file.
+    """
 
     def __init__(self, path: Path) -> None:
         self._path = path
+        heap.keep_large_buffers()
         check, self.size_bytes = ArchiveCheck(), 0
         try:
             for chunk in self._read():
                 check.feed(chunk)
                 self.size_bytes += len(chunk)
-            self._has_trailer = check.has_trailer
+            self._has_trailer, self.sha256 = check.has_trailer, check.file_sha256()
             problem = check.problem() if check.has_trailer else ""
             if not check.has_trailer:
                 self.size_bytes = self._measure_tar() + END_BYTES

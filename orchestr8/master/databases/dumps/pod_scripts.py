@@ -10,6 +10,7 @@ import trio
 
 from orchestr8.api.meta import Status
 from orchestr8.api.pods.pod import Pod
+from orchestr8.applications.databases.dumps.messages import CHUNK_BYTES
 from orchestr8.applications.databases.objects import CONTAINER
 from orchestr8.errors import BadRequest, Unavailable
 from orchestr8.master.apiserver.messages import Response, SocketResponse
@@ -18,7 +19,7 @@ from orchestr8.master.databases.dumps.streams import ScriptFailed, Sink, Source,
 
 PROTOCOL = "v5.channel.k8s.io"
 STDIN, STDOUT, STDERR, STATUS, _CLOSE = b"\0", b"\1", b"\2", b"\3", b"\xff"
-_CHUNK_BYTES = _LOG_BYTES = 32 * 1024
+_LOG_BYTES = 32 * 1024
 
 
 class _ExecSocket:
@@ -49,8 +50,8 @@ class _ExecSocket:
             self.status = msgspec.json.decode(data, type=Status)
 
     async def _write(self, chunk: bytes) -> None:
-        for start in range(0, len(chunk), _CHUNK_BYTES):
-            await self._input.send(STDIN + chunk[start : start + _CHUNK_BYTES])
+        for start in range(0, len(chunk), CHUNK_BYTES):
+            await self._input.send(STDIN + chunk[start : start + CHUNK_BYTES])
 
 
 async def run_in_pod(

@@ -61,6 +61,15 @@ def test_progress_leaves_no_copies(text, monkeypatch):
     assert on_screen(wait, monkeypatch) == ["first", "second"]
 
 
+def test_log_shows_a_growing_size_only_now_and_then(monkeypatch, capsys):
+    monkeypatch.setattr(printing.ProgressLine, "_DELAY_SECONDS", 0)
+    monkeypatch.setattr(printing.ProgressLine, "_SIZE_SECONDS", 3600)
+    with printing.ProgressLine() as progress:
+        for text in ("sending 900 KiB of 2 GiB", "sending 1.5 MiB of 2 GiB", "1 of 2 ready", "2 of 2 ready"):
+            progress.update(text)
+    assert capsys.readouterr().err == "  sending 900 KiB of 2 GiB\n  1 of 2 ready\n  2 of 2 ready\n"
+
+
 def test_wide_table_wraps_its_last_column_or_moves_the_widest_below(monkeypatch, capsys):
     def show():
         printing.TextTable(["Name", "Message"]).show([["web", PROSE]])

@@ -64,6 +64,11 @@ class ArchiveCheck:
         self._length_bytes += len(data)
         return data
 
+    def file_sha256(self) -> str:
+        """Return the digest of everything so far, including the trailer."""
+        (digest := self._digest.copy()).update(self._held)
+        return digest.hexdigest()
+
     @property
     def has_trailer(self) -> bool:
         return self._held.startswith(_MARK)
@@ -150,6 +155,7 @@ class ArchiveWriter:
         self._bytes = 0
 
     async def send(self, chunk: bytes) -> None:
+        self._check_space()  # tar would try every other file, which takes minutes on a full btrfs
         data = self._check.feed(chunk)
         self._bytes += len(data)
         if data and not await self._tar.send(data):
@@ -166,7 +172,16 @@ class ArchiveWriter:
 
     async def _wait_for_tar(self) -> None:
         with volume_failures():
-            self._messages.check((await self._tar.finish()).returncode)
+            exit_code = (await self._tar.finish()).returncode
+            self._check_space()
+            self._messages.check(exit_code)
+
+    def _check_space(self) -> None:
+        if self._messages.lacks_space:
+            raise VolumeFailed(
+                "the data does not fit (No space left on device), so the volume is unchanged. Raise the claim's "
+                "storage request, or free space on the node, and try again"
+            )
 
 
 @asynccontextmanager

@@ -33,6 +33,7 @@ _BROKEN_LINK = re.compile(
 )
 _ESCAPE = re.compile(rb"\\([0-3][0-7]{2}|[abfnrtv:\\])")
 _SHELL_PART = re.compile(rb"""\$'([^']*)'|'([^']*)'|"([^"]*)"|\\(')""")
+_NO_SPACE = re.compile(rb": (No space left on device|Wrote only \d+ of \d+ bytes)$")
 _TAR_FINISHED = b"tar: Exiting with failure status due to previous errors"
 
 
@@ -45,7 +46,7 @@ class CopyMessages:
     """Collects the standard error of one run in the C locale. ``prefix`` precedes the volume's paths in it."""
 
     def __init__(self, command: Command, prefix: str = "./") -> None:
-        self.left_out = FileNotes()
+        self.left_out, self.lacks_space = FileNotes(), False
         self._prefix = prefix
         self._others = ProgramOutput(command)
         self._pending = b""
@@ -74,6 +75,7 @@ class CopyMessages:
             self._has_tar_finished = True
         else:
             self._has_others = True
+            self.lacks_space |= bool(_NO_SPACE.search(line))
             self._others.add_stderr(line + b"\n")
 
     def _path(self, quoted: bytes) -> str:

@@ -6,6 +6,7 @@ import errno
 import itertools
 import os
 import subprocess
+import tarfile
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -181,6 +182,18 @@ async def test_trash_entry_is_read_and_stays_whole(volumes: LinuxVolumes, tmp_pa
     assert await row(volumes) == "first"
     with pytest.raises(VolumeFailed):
         await archived_row(volumes, entry.id)
+
+
+async def test_archive_that_does_not_fit_is_refused_before_its_end(volumes: LinuxVolumes) -> None:
+    await create(volumes)
+    member = tarfile.TarInfo("large")
+    member.size = 4 * SMALL.reserved_bytes
+    async with volumes.write("pv", SMALL) as receiver:
+        await receiver.send(member.tobuf())
+        with pytest.raises(VolumeFailed, match="does not fit"):
+            for _ in range(member.size // MIB):
+                await receiver.send(b"x" * MIB)
+    assert await row(volumes) == "first"
 
 
 async def test_archives_convert_between_the_classes(volumes: LinuxVolumes, tmp_path: Path) -> None:
