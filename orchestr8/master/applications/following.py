@@ -8,6 +8,7 @@ import msgspec
 from msgspec.structs import replace
 
 from orchestr8.api.application import ComposeOptions
+from orchestr8.api.cluster.upgrade_gate import Feature
 from orchestr8.api.operation import FAILED
 from orchestr8.applications.git_release import (
     FollowRequest,
@@ -25,6 +26,7 @@ from orchestr8.errors import BadRequest, Conflict
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.apiserver.copy_permissions import check_may_clone
 from orchestr8.master.apiserver.deps import FeatureDeps
+from orchestr8.master.applications.master_versions import require_masters
 from orchestr8.master.builds.permission import check_may_build
 from orchestr8.master.clones.calls import check_calls
 from orchestr8.master.sources.followed import check_same_kind, is_deployed, is_project, served_hosts
@@ -35,6 +37,7 @@ from orchestr8.master.sources.spec import SourceSpec, check_branch_pattern, chec
 from orchestr8.master.state.concealment import conceal, reveal
 from orchestr8.store.view import View
 
+_PREVIEWS_MAX_WITHOUT_SLEEP = 20
 _OPTIONS_BYTES = 256 * 1024  # they share a ConfigMap with the history
 
 
@@ -46,6 +49,8 @@ async def follow_branch(deps: FeatureDeps, user: Identity, request: FollowReques
     check_may_build(user, deps.store.view(), app.namespace)
     if app.image or given.build or given.details or given.project or given.database:
         raise BadRequest("release: must not have an image, a project or a database, because each commit is built")
+    if (request.max_previews or 0) > _PREVIEWS_MAX_WITHOUT_SLEEP:  # an older leader could not read the options
+        await require_masters(deps, Feature.SLEEP)
 
     def describe(before: Source | None) -> tuple[SourceSpec, FollowedApplication]:
         view, options = deps.store.view(), request

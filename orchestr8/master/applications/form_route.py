@@ -23,9 +23,9 @@ from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.applications.form_edit import FormEdit
 from orchestr8.master.applications.form_values import FormStart
+from orchestr8.master.applications.master_versions import require_masters
 from orchestr8.master.applications.preview import previewing_api
 from orchestr8.master.applications.requester import RequesterApi
-from orchestr8.master.applications.route import require_masters
 from orchestr8.master.state.concealment import wait_for_key
 
 

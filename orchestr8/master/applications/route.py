@@ -14,7 +14,6 @@ from functools import partial
 import trio
 from msgspec.structs import replace
 
-from orchestr8.api.cluster.upgrade_gate import Feature, require_upgraded
 from orchestr8.api.operation import RELEASE, ReleaseParameters
 from orchestr8.api.validation import syntax
 from orchestr8.applications.git_release import FollowRequest
@@ -26,6 +25,7 @@ from orchestr8.master.apiserver.messages import AnyResponse, json_response
 from orchestr8.master.apiserver.own_routes import Call
 from orchestr8.master.apiserver.routes import NO_SUCH_RESOURCE
 from orchestr8.master.applications.following import follow_branch
+from orchestr8.master.applications.master_versions import require_masters
 from orchestr8.master.applications.recording import check_settled, completed_request, is_unsettled, record_step
 from orchestr8.master.applications.requester import authorized_request
 from orchestr8.master.builds.permission import check_may_build
@@ -59,13 +59,6 @@ async def answer(deps: FeatureDeps, call: Call) -> AnyResponse:
     spec = operation_spec(RELEASE, release_target(request), parameters)
     user = new_owner(call.identity, view, deps.clock.now())
     return start_operation(deps, call, namespace, spec, record=partial(record_step, request, user, deps.names.uid()))
-
-
-async def require_masters(deps: FeatureDeps, *features: Feature) -> None:
-    """Raise Conflict unless all masters have the features, because any of them may become the leader."""
-    for feature in features:
-        masters = (await deps.masters.describe())["masters"]
-        require_upgraded(feature, {each["name"]: each.get("version") or "" for each in masters})
 
 
 async def _checked(

@@ -9,6 +9,7 @@ import msgspec
 import pytest
 import trio
 
+from orchestr8.api.application import DOWN, SLEEPING, STORED_KIND
 from orchestr8.api.operation import SUCCEEDED
 from orchestr8.master.access.operation_requests import operations_in
 from orchestr8.master.state.application_members import find_application
@@ -73,6 +74,7 @@ def test_sleep_is_neither_a_fault_nor_an_edit_and_our_own_checks_do_not_end_it(l
         assert "Sleeping" in await cluster.run("get apps blog") and "Sleeping" in await cluster.run("database list")
         why = await cluster.run("why app/blog")
         assert "is asleep" in why and "next:" not in why
+        assert "app/blog is asleep" in (await cluster.attempt_once("top app/blog")).output
         await trio.sleep(200)
         changes = cluster.view.changes_since(revision, 10_000)
         assert [each.key for each in changes if each.key.name.startswith(BLOG)] == []
@@ -158,10 +160,16 @@ def test_a_backup_and_a_clone_leave_it_asleep_and_the_copy_sleeps_too(live):
         await put_to_sleep(owner)
         condition = owner.deployment(BLOG).status.conditions
         await owner.cluster.run(f"volume backup {owner.claim(BLOG_DATABASE)}")
+        revision = owner.cluster.view.revision
         await owner.cluster.run(f"clone {NAMESPACE} copy")
         assert owner.read(BLOG_DATABASE, "copy") == owner.read(BLOG_DATABASE)
         assert await owner.wait_until(lambda: is_sleeping(owner, BLOG, "copy"), 60)
         assert owner.deployment(BLOG).status.conditions == condition
+        changes = owner.cluster.view.changes_since(revision, 10_000)
+        stored = (each.after for each in changes if each.key == (STORED_KIND, "copy", BLOG) and each.after)
+        assert {json.loads(each.json).get("status", {}).get("health") for each in stored} & {DOWN, SLEEPING} == {
+            SLEEPING
+        }
         await owner.cluster.run("delete namespace copy")
 
     live(story, changes=EVERYTHING)
@@ -264,3 +272,18 @@ def test_when_memory_is_short_an_idle_application_makes_room_or_the_wake_waits(l
         room = 9
 
     live(story, changes=EVERYTHING)
+
+
+def test_every_advice_for_a_wake_without_the_database_is_to_bring_that_back(live):
+    async def story(owner):
+        cluster = owner.cluster
+        await put_to_sleep(owner)
+        await cluster.run(f"database delete {BLOG_DATABASE} --yes")
+        await cluster.attempt_once("exec app/blog -- true")
+        problems = json.loads((await cluster.attempt_once("why app/blog -o json")).stdout)["problems"]
+        (remedy,) = {each["remedy"] for each in problems}
+        assert len(problems) == 2 and remedy.startswith(f"orchestr8 database create postgres {BLOG_DATABASE} ")
+        await cluster.run(remedy.removeprefix("orchestr8 "))
+        assert await visit(owner) == OK
+
+    live(story)

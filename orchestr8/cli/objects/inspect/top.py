@@ -94,7 +94,7 @@ def top(
         apps = cluster.items([what, name] if name else [what])
         if len(apps) != 1 or not apps[0].name or selector or all_namespaces:
             raise click.UsageError("specify one application as app/NAME, without --selector and --all-namespaces")
-        name, selector = None, _application_selector(cluster, apps[0])
+        name, selector = None, _application_selector(cluster, apps[0], needs_pods=not (history or since))
     if what.startswith("site"):
         if selector or containers or sort_by != "name":
             raise click.UsageError("--selector, --containers and --sort-by apply only to nodes and pods")
@@ -118,12 +118,13 @@ def top(
         _print_pods(cluster, query, sort_by, everywhere=all_namespaces, containers=containers, header=not no_headers)
 
 
-def _application_selector(cluster: Cluster, item: ResourceRef) -> str:
-    from orchestr8.cli.objects.workloads.applications import (
-        read_application,  # imported late: it loads the API's models
-    )
+def _application_selector(cluster: Cluster, item: ResourceRef, *, needs_pods: bool) -> str:
+    from orchestr8.api.application import SLEEPING  # imported late: these load the API's models
+    from orchestr8.cli.objects.workloads.applications import read_application
 
     app = read_application(cluster, item)
+    if needs_pods and app.status.health == SLEEPING:
+        raise NotFound(f"app/{app.name} is asleep, so it has no pods. For its earlier usage, add --history")
     return app.project_selector or selector_of(cluster.get(app.main_workload(cluster)))
 
 

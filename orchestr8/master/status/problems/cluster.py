@@ -13,7 +13,9 @@ from collections.abc import Iterable, Sequence
 import msgspec
 
 from orchestr8.api.pods.pod import Pod
+from orchestr8.master.state.application_members import used_databases
 from orchestr8.master.state.event_summaries import events_about
+from orchestr8.master.state.lost_databases import find_known_database, recreation_command
 from orchestr8.master.status.problems.loaded_images import explain_failed_pull
 from orchestr8.master.status.problems.outages import mark_outages
 from orchestr8.master.status.problems.owners import top_owner
@@ -51,12 +53,21 @@ def _find_problem(view: View, pod: Pod, now: dt.datetime) -> Problem | None:
         return pinned
     workload = top_owner(view, pod)
     own = problem_of(pod, events_about(view, pod), now, workload)
-    own = own and explain_failed_pull(view, pod, workload, own)
+    own = own and _with_database_remedy(view, pod, explain_failed_pull(view, pod, workload, own))
     data = pod_data_problem(view, pod, now)
     if data is None:
         return own
     pending_since = pod.metadata.creation_timestamp if pod.status.phase in (None, "Pending") else None
     return msgspec.structs.replace(data, since=data.since or (own.since if own else pending_since))
+
+
+def _with_database_remedy(view: View, pod: Pod, problem: Problem) -> Problem:
+    """A new Secret would not bring back the database whose Secret is missing."""
+    namespace = pod.metadata.namespace
+    for name in used_databases(view, namespace, [pod.spec]):
+        if f'secret "{name}" not found' in problem.cause and find_known_database(view, namespace, name):
+            return msgspec.structs.replace(problem, remedy=recreation_command(view, namespace, name))
+    return problem
 
 
 def cluster_problems(view: View, now: dt.datetime) -> list[Problem]:
