@@ -142,7 +142,8 @@ class HealthJudge:
         reason = sleep_reason(self._members.workloads[0])
         if reason in (WAKE_QUEUED, WAKING):
             why = self._sleep_message(WAKE_QUEUED)
-            return HealthVerdict(SLEEPING, SLEEPING, f"it is waiting to wake, because {why}" if why else "it is waking")
+            message = f"it is waiting to wake, because {why}" if why else self._planned_work() or "it is waking"
+            return HealthVerdict(SLEEPING, SLEEPING, message)
         if reason == STOPPING:
             return HealthVerdict(HEALTHY, FALLING_ASLEEP, "it is falling asleep")
         for name, volume in self._volumes():

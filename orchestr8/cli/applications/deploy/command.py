@@ -128,7 +128,7 @@ Examples:
     metavar="KIND/NAME",
     help="Also copy this neighbour, such as app/api, into rehearsals and previews; '' clears the list.",
 )
-@click.option("--again", is_flag=True, help="Release this version even if it was rolled back, or has failed.")
+@click.option("--again", is_flag=True, help="Release this version even if it was rolled back, or its update failed.")
 @click.option("--image", metavar="IMAGE", callback=not_empty, help="Deploy this image instead of building a directory.")
 @click.option("--dockerfile", metavar="FILE", help="Dockerfile, relative to DIR. A Compose file is then ignored.")
 @click.option(

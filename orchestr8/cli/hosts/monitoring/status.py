@@ -159,7 +159,7 @@ def _show(response: dict[str, Any]) -> None:
     backup = response.get("backup")
     if backup and backup["count"]:
         echo(
-            f"Backups: {backup['count']} of the cluster state on {response['answeredBy']}, the newest is "
+            f"Local backups: {backup['count']} of the cluster state on {response['answeredBy']}, the newest is "
             f"{printing.format_age(backup['ageSeconds'])} old"
         )
     if volumes := response.get("volumeBackups"):

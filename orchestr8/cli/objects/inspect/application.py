@@ -16,6 +16,7 @@ def application_lines(document: dict[str, Any]) -> Iterator[str]:
     commands = {f"deployment/{each.name}": shlex.join(each.command) for each in spec.workers}
     commands |= {f"cronjob/{each.name}": f"{shlex.join(each.command)} ({each.schedule})" for each in spec.cron_jobs}
     backup = f"{age_of(status.last_backup.isoformat())} ago" if status.last_backup else status.data or "none"
+    is_rolled_back = all(e.version != status.version for e in (status.current_release, status.last_good_release) if e)
     sections: dict[str, Iterable[str]] = {
         "Health": [status.health or "unknown", status.message],
         "Next": [status.remedy],
@@ -25,7 +26,7 @@ def application_lines(document: dict[str, Any]) -> Iterator[str]:
         "Previews": spec.previews.branches if spec.previews else (),
         "Version": [status.version],
         "Release": _release_lines(status.current_release),
-        "Last good": _release_lines(status.last_good_release),
+        "Last good": () if is_rolled_back else _release_lines(status.last_good_release),
         "Migration": [spec.release_command],
         "Rehearsal": ["before each release", *spec.rehearse_paths] if spec.rehearse else (),
         "Calls": spec.calls,

@@ -64,6 +64,7 @@ const diskUseKey = (volume) => bytes(diskBytes([volume]));
 function releaseFacts(app, revisions) {
   const { urls = [], version, currentRelease, lastGoodRelease } = app.status;
   const isGood = currentRelease?.operation === lastGoodRelease?.operation;
+  const isRolledBack = [currentRelease, lastGoodRelease].every((each) => each?.version !== version);
   const isRunning = !app.status.heldFor || currentRelease?.phase === "Succeeded"; // the spec may hold a failed change
   return facts([
     ["URL", urls.length ? h("div", { class: "row urls" }, urls.map(urlLink)) : muted("none")],
@@ -71,7 +72,7 @@ function releaseFacts(app, revisions) {
     ["Source", isRunning && sourceOf(app)],
     ["Release command", isRunning && app.spec.releaseCommand && h("code", app.spec.releaseCommand)],
     ["Latest release", currentRelease && releaseLine(app, currentRelease, revisions)],
-    ["Last good release", !isGood && lastGoodRelease && releaseLine(app, lastGoodRelease, revisions)],
+    ["Last good release", !isGood && !isRolledBack && lastGoodRelease && releaseLine(app, lastGoodRelease, revisions)],
   ]);
 }
 

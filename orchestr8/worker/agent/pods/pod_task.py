@@ -30,8 +30,10 @@ from orchestr8.worker.agent.pods.probes import (
     STARTING,
     ContainerProbes,
     ProbeErrored,
+    own_startup_port,
     refused_startup_port,
     run_handler,
+    wait_until_accepted,
 )
 from orchestr8.worker.agent.pods.status_publisher import PodStatusPublisher
 from orchestr8.worker.agent.pods.stop_delay import StopDelay
@@ -397,6 +399,9 @@ class PodTask:
                 if port := refused_startup_port(probe, container, error):
                     await self._explain_closed_port(container, port, error)
                 raise
+            running = self._observed.latest(container.name)
+            if running is not None and running.pid and (port := own_startup_port(probe, self.pod, container)):
+                await wait_until_accepted(host, running.pid, port)
 
     async def _may_be_serving(self, container: Container) -> bool:
         """Return false if the container declares TCP ports, and has not opened any of them."""

@@ -20,11 +20,13 @@ import trio
 from orchestr8 import limits
 from orchestr8.api.pods.closed_port import without_ports
 from orchestr8.api.pods.pod import Container, HTTPGetAction, LifecycleHandler, Pod, PodStatus, Probe
+from orchestr8.applications.names import PROJECT_LABEL
+from orchestr8.applications.objects import APPLICATION_LABEL
 from orchestr8.errors import DeadlineExceeded, Orchestr8Error
 from orchestr8.util.async_programs import in_background
 from orchestr8.util.digits import is_whole_number
 from orchestr8.util.exposition import Histogram
-from orchestr8.util.wakeup import cancel_after_running
+from orchestr8.util.wakeup import Poll, cancel_after_running
 from orchestr8.worker.agent.environment import ConfigMissing, Lookup, with_hidden_words
 from orchestr8.worker.agent.host.base import Host, HttpRequest, ProbeFailed
 from orchestr8.worker.agent.host.volumes.freezer import until_paused
@@ -39,6 +41,7 @@ RecordProbeFailure = Callable[[str, str], None]
 STARTING = "Startup probe has not passed yet"  # the start of a message that is no cause for a warning
 _START_MESSAGES_MAX = 12
 _STALL_SECONDS = 0.5
+_ACCEPT_SECONDS, _ACCEPT_POLL_SECONDS = 0.9, 0.1  # within the shortest timeout of a probe
 _OUTPUT_LINES_MAX = 5
 OUTPUT_BYTES_MAX = 1024  # how much of a command's output the event shows
 _AGE_RESOLUTION_SECONDS = 0.01  # the kernel records the start of a process in clock ticks
@@ -333,6 +336,31 @@ def refused_startup_port(probe: Probe, container: Container, error: ProbeFailed)
     if probe != container.startup_probe or action is None or action.host:
         return None
     return port_number(container, action.port) if error.message.lower().endswith("connection refused") else None
+
+
+def own_startup_port(probe: Probe, pod: Pod, container: Container) -> int | None:
+    """Return the port of an application's TCP startup probe. In other workloads, it works as in Kubernetes."""
+    action, is_application = probe.tcp_socket, not {APPLICATION_LABEL, PROJECT_LABEL}.isdisjoint(pod.metadata.labels)
+    if not is_application or probe != container.startup_probe or action is None or action.host:
+        return None
+    return port_number(container, action.port)
+
+
+async def wait_until_accepted(host: Host, pid: int, port: int) -> None:
+    """Raise ProbeFailed unless the server takes the probe's connection from the kernel.
+
+    gunicorn and uWSGI open their port before they load the application, which may then crash.
+    """
+    poll, was_open = Poll(_ACCEPT_POLL_SECONDS), False
+    with trio.move_on_after(_ACCEPT_SECONDS):
+        while sockets := [each for each in await host.listening_sockets(pid) if each.port == port]:
+            if not any(each.has_backlog for each in sockets):
+                return
+            was_open = True
+            await poll.pause()
+        if not was_open:  # a runtime with a kernel of its own hides the sockets
+            return
+    raise ProbeFailed(f"the server has opened port {port}, but does not accept connections yet")
 
 
 def port_number(container: Container, port: int | str) -> int:

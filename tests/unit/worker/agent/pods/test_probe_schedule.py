@@ -9,7 +9,9 @@ import msgspec
 import pytest
 import trio
 
+from orchestr8.api.meta import with_metadata
 from orchestr8.api.pods.pod import ContainerPort, ExecAction, Probe, TCPSocketAction
+from orchestr8.applications.objects import APPLICATION_LABEL
 from orchestr8.util.listening_sockets import ListeningSocket
 from orchestr8.worker.agent.host.base import ProbeFailed
 from orchestr8.worker.agent.pods.observed import ProbeState
@@ -115,4 +117,18 @@ async def test_agent_runs_the_command_when_a_declared_port_opens(autojump_clock)
         assert not w.cluster.ready("uid-web")
         w.host.sockets = lambda pid: {ListeningSocket(80)}
         await trio.sleep(0.3)
+        assert w.cluster.ready("uid-web")
+
+
+@pytest.mark.parametrize("labels", [{APPLICATION_LABEL: "web"}, {}], ids=["application", "manifest"])
+async def test_an_application_starts_only_when_its_server_accepts_connections(autojump_clock, labels):
+    async with world() as w:
+        w.host.sockets = lambda pid: {ListeningSocket(80, has_backlog=True)}
+        w.cluster.put(
+            with_metadata(pod(containers=(container(startup_probe=changed(TCP, failure_threshold=9)),)), labels=labels)
+        )
+        await trio.sleep(5)
+        assert w.cluster.ready("uid-web") == (not labels)
+        w.host.sockets = lambda pid: {ListeningSocket(80)}
+        await trio.sleep(2)
         assert w.cluster.ready("uid-web")
