@@ -170,12 +170,15 @@ async def read_archive(
         return ClaimArchive(claim, backups, [each for each in uploads if not is_future(each.at, now)], state.head)
 
     if node and volume is not None and is_archived(view, volume):
-        if at is not None and (archive := await list_archive()).reaches_beyond(at):
-            return archive
+        known = await list_archive() if at else None
+        if at and known and known.reaches_beyond(at):
+            return known
         request = restic_rpc.WalUploadRequest(volume.metadata.name, repository)
         with trio.move_on_after(_FLUSH_SECONDS), suppress(Orchestr8Error):  # the earlier times are still usable
             while (state := await call_restic(deps.sessions, node, restic_rpc.WAL_UPLOAD, request)).behind_since:
                 pass
+        if known and known.uploads and known.uploads[-1].id == state.head:  # there was nothing to upload
+            return ClaimArchive(claim, backups, known.uploads, state.head)
     return await list_archive()
 
 
