@@ -26,12 +26,12 @@ from orchestr8.client.access import default_kubeconfig
 @click.command(
     epilog="""\b
 Examples (on a master, as root):
-  orchestr8 kubeconfig -o ~/.kube/config      # For this host and emergencies; needs no role binding
-  orchestr8 kubeconfig --admin jo -o jo.yaml  # For an administrator whose access you can revoke
-  orchestr8 kubeconfig --developer jo -n shop # For a user who deploys and rewinds in one namespace
-  orchestr8 kubeconfig --viewer jo > jo.yaml  # For a user with read-only access
-  orchestr8 kubeconfig --user jo --group dev  # For a user whose permissions come from roles
-  orchestr8 kubeconfig --user jo -n shop      # The same, with shop as the default namespace
+  orchestr8 kubeconfig -o ~/.kube/config       # For this host and emergencies; needs no role binding
+  orchestr8 kubeconfig --admin jo -o jo.yaml   # For an administrator whose access you can revoke
+  orchestr8 kubeconfig --developer jo -n shop  # For a user who deploys and rewinds in one namespace
+  orchestr8 kubeconfig --viewer jo > jo.yaml   # For a user with read-only access
+  orchestr8 kubeconfig --user jo --group dev   # For a user whose permissions come from roles
+  orchestr8 kubeconfig --user jo -n shop       # The same, with shop as the default namespace
   orchestr8 kubeconfig --server https://m1.lan:6443 --server https://m2.lan:6443
 """
 )

@@ -70,7 +70,7 @@ def rollback(
     and other objects, and PostgreSQL. Files come from the nearest earlier snapshot, usually at most five minutes
     older.
 
-    The command shows the changes first, and prints how to undo them. It changes no other application, and leaves a
+    Unless you only name a revision, the command shows the changes first, and prints how to undo them. It leaves a
     shared database, claim, Secret or ConfigMap alone unless you include it.
     """
     items = cluster.items(what) if len(what) > 1 or "/" in what[0] else []
