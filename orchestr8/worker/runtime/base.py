@@ -128,11 +128,11 @@ class SandboxSpec(msgspec.Struct, frozen=True, kw_only=True):
     """The specification of a sandbox.
 
     ``labels`` are added to the pod's uid, namespace and name labels. With ``share_processes``, the containers share a
-    PID namespace whose init process reaps orphans. ``sysctls`` apply to the sandbox's namespaces. Its ``user_count``
-    user IDs map to host IDs starting at ``first_user_id``; 0 means no user namespace.
+    PID namespace whose init process reaps orphans. ``sysctls`` are set once, when the sandbox starts. Its
+    ``user_count`` user IDs map to host IDs starting at ``first_user_id``; 0 means no user namespace.
 
     With ``may_pin``, the runtime may omit the sandbox's own process. Each container then has its own copy of the
-    hostname, and applies ``sysctls`` again when it starts.
+    hostname.
     """
 
     pod_uid: str

@@ -10,8 +10,10 @@ import contextlib
 import ctypes
 import os
 import threading
+from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 
+from orchestr8.util.descriptors import closing_fd
 from orchestr8.util.syscalls import checked, libc
 
 NET, IPC, SHM = "net", "ipc", "shm"
@@ -28,29 +30,40 @@ def is_pinned(directory: Path) -> bool:
         return False
 
 
-def pin(directory: Path) -> None:
-    """Create new namespaces and empty shared memory, replacing any previous ones. Raises OSError."""
+def pin(directory: Path, sysctls: Mapping[str, str]) -> None:
+    """Create new namespaces with ``sysctls`` and empty shared memory, replacing any previous ones. Raises OSError."""
     unpin(directory)
     directory.mkdir(mode=0o700, parents=True)
     (directory / SHM).mkdir()
     _mount("shm", directory / SHM, _MS_NOSUID_NODEV_NOEXEC, b"tmpfs", _SHM_OPTIONS)
-    errors: list[OSError] = []
 
     def unshare_and_mount() -> None:
-        try:
-            checked(libc.unshare(_CLONE_NEWIPC | _CLONE_NEWNET), str(directory))
-            for name in (IPC, NET):
-                (directory / name).touch()
-                _mount(f"/proc/thread-self/ns/{name}", directory / name, _MS_BIND)
-        except OSError as error:
-            errors.append(error)
+        checked(libc.unshare(_CLONE_NEWIPC | _CLONE_NEWNET), str(directory))
+        for name, value in sysctls.items():
+            _sysctl_file(name).write_text(value)
+        for name in (IPC, NET):
+            (directory / name).touch()
+            _mount(f"/proc/thread-self/ns/{name}", directory / name, _MS_BIND)
 
-    thread = threading.Thread(target=unshare_and_mount)  # it stays in the namespaces, so it must never be reused
-    thread.start()
-    thread.join()
-    if errors:
+    try:
+        _run_in_new_thread(unshare_and_mount)
+    except OSError:
         unpin(directory)
-        raise errors[0]
+        raise
+
+
+def read_sysctls(directory: Path, names: Iterable[str]) -> dict[str, str]:
+    """Return the current values of sysctls in the pinned namespaces. Raises OSError."""
+    values: dict[str, str] = {}
+
+    def enter_and_read() -> None:
+        for name, kind in ((IPC, _CLONE_NEWIPC), (NET, _CLONE_NEWNET)):
+            with closing_fd(os.open(directory / name, os.O_RDONLY | os.O_CLOEXEC)) as namespace:
+                checked(libc.setns(namespace, kind), str(directory / name))
+        values.update({name: " ".join(_sysctl_file(name).read_text().split()) for name in names})
+
+    _run_in_new_thread(enter_and_read)
+    return values
 
 
 def unpin(directory: Path) -> None:
@@ -61,6 +74,28 @@ def unpin(directory: Path) -> None:
             remove(directory / name)
     with contextlib.suppress(FileNotFoundError):
         directory.rmdir()
+
+
+def _sysctl_file(name: str) -> Path:
+    """Return the sysctl's file, whose content belongs to the namespaces of the thread that opens it."""
+    return Path("/proc/sys", name.replace(".", "/"))
+
+
+def _run_in_new_thread(function: Callable[[], None]) -> None:
+    """Run a function that changes its thread's namespaces, so that the thread must never be reused."""
+    errors: list[OSError] = []
+
+    def run() -> None:
+        try:
+            function()
+        except OSError as error:
+            errors.append(error)
+
+    thread = threading.Thread(target=run)
+    thread.start()
+    thread.join()
+    if errors:
+        raise errors[0]
 
 
 def _mount(source: str, target: Path, flags: int, kind: bytes | None = None, options: bytes | None = None) -> None:

@@ -24,6 +24,7 @@ from orchestr8.worker.runtime.client import PodmanClient
 T = TypeVar("T")
 
 _SELINUX = Path("/sys/fs/selinux/enforce")
+_PROBE_SYSCTLS = {"net.ipv4.ping_group_range": "0 0"}  # /proc/sys may be read-only if the host is a container
 
 
 class PinnedSandboxes:
@@ -48,7 +49,7 @@ class PinnedSandboxes:
             # A pod's containers get their common SELinux label from the infra container.
             if _SELINUX.exists() or mapped_ids().is_unprivileged:
                 return False
-            namespaces.pin(self.directory("probe"))
+            namespaces.pin(self.directory("probe"), _PROBE_SYSCTLS)
             namespaces.unpin(self.directory("probe"))
             return True
 
@@ -77,11 +78,21 @@ class PinnedSandboxes:
 
         def start() -> Sandbox:
             if is_new or not namespaces.is_pinned(directory):
-                namespaces.pin(directory)
+                namespaces.pin(directory, translate.initial_sysctls(sandbox))
             return self._with_netns(sandbox)
 
         async with self._mounting:
             return await _in_thread(start)
+
+    async def container_sysctls(self, sandbox: Sandbox) -> dict[str, str]:
+        """Return the sysctls with which a new container leaves the sandbox's values unchanged.
+
+        They cannot be omitted, because Podman would then apply its own defaults to the shared namespaces.
+        """
+        initial = translate.initial_sysctls(sandbox)
+        if not translate.has_applied_sysctls(sandbox):  # 0.3.0 left them to the containers, and none may have started
+            return initial
+        return await _in_thread(lambda: namespaces.read_sysctls(self.directory(sandbox.pod_uid), initial))
 
     async def forget(self, sandbox_id: str) -> None:
         """Release the namespaces of a pod that has been removed."""

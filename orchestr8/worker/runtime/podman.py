@@ -264,7 +264,8 @@ class PodmanRuntime:
             spec = await trio.to_thread.run_sync(with_mounted_home, spec, abandon_on_cancel=True)
         body = translate.container_body(sandbox, spec, self._limits, str(log or ""))
         if is_pinned:
-            body = translate.in_pinned_sandbox(body, sandbox, self._pinned.directory(sandbox.pod_uid))
+            sysctls = await self._pinned.container_sysctls(sandbox)
+            body = translate.in_pinned_sandbox(body, sandbox, self._pinned.directory(sandbox.pod_uid), sysctls)
         parent = await self._pod_groups.parent(sandbox.pod_uid if spec.in_pod_group else None)
         body |= translate.in_group(parent, of_one_pod=spec.in_pod_group)
         if not (spec.security.apparmor or spec.security.privileged):

@@ -36,6 +36,7 @@ from orchestr8.worker.runtime.namespaces import IPC, NET, SHM
 
 _LABEL_HOSTNAME = "io.orchestr8.pod.hostname"  # marks a pinned sandbox and its containers
 _LABEL_SYSCTLS = "io.orchestr8.pod.sysctls"
+_LABEL_SYSCTLS_APPLIED = "io.orchestr8.pod.sysctls-applied"  # they are set when the namespaces are created
 _EXIT_CODE_SIGKILL = 137
 _HOST = {"nsmode": "host"}
 _SHM = PurePosixPath("/dev/shm")
@@ -82,11 +83,23 @@ def is_pinned(labels: Mapping[str, str]) -> bool:
 
 def pinned_sandbox_body(spec: SandboxSpec) -> dict[str, Any]:
     """Return the request body that creates a pod without an infra container."""
-    labels = {_LABEL_HOSTNAME: spec.hostname, _LABEL_SYSCTLS: msgspec.json.encode(dict(spec.sysctls)).decode()}
+    sysctls = msgspec.json.encode(dict(spec.sysctls)).decode()
+    labels = {_LABEL_HOSTNAME: spec.hostname, _LABEL_SYSCTLS: sysctls, _LABEL_SYSCTLS_APPLIED: "true"}
     return {**_pod_fields(spec, labels), "no_infra": True}
 
 
-def in_pinned_sandbox(body: Mapping[str, Any], sandbox: Sandbox, directory: PurePath) -> dict[str, Any]:
+def initial_sysctls(sandbox: Sandbox) -> dict[str, str]:
+    """Return the sysctls that a pinned sandbox starts with."""
+    return msgspec.json.decode(sandbox.labels[_LABEL_SYSCTLS], type=dict[str, str])
+
+
+def has_applied_sysctls(sandbox: Sandbox) -> bool:
+    return _LABEL_SYSCTLS_APPLIED in sandbox.labels
+
+
+def in_pinned_sandbox(
+    body: Mapping[str, Any], sandbox: Sandbox, directory: PurePath, sysctls: Mapping[str, str]
+) -> dict[str, Any]:
     """Return a container's request body with the settings that it would inherit from an infra container."""
     has_shm = "ipcns" in body or any(PurePosixPath(each["destination"]) == _SHM for each in body["mounts"])
     options = ["bind", "rprivate", "rw", "nosuid", "nodev", "noexec"]
@@ -98,7 +111,7 @@ def in_pinned_sandbox(body: Mapping[str, Any], sandbox: Sandbox, directory: Pure
         "labels": {**body["labels"], _LABEL_HOSTNAME: sandbox.labels[_LABEL_HOSTNAME]},
         "utsns": {"nsmode": "private"},
         "hostname": sandbox.labels[_LABEL_HOSTNAME],
-        "sysctl": msgspec.json.decode(sandbox.labels[_LABEL_SYSCTLS]),  # or Podman would apply its own defaults
+        "sysctl": dict(sysctls),
         "mounts": [*([] if has_shm else [shm]), *body["mounts"]],
         # The agent mounts both files. Podman would generate them from the host's.
         "use_image_hosts": True,

@@ -9,7 +9,7 @@ import pytest
 import trio
 from msgspec.structs import replace
 
-from orchestr8.worker.runtime import namespaces
+from orchestr8.worker.runtime import namespaces, translate
 from orchestr8.worker.runtime.base import ContainerSpec, LogOptions, Mount, RuntimeFailed, Sandbox, SandboxSpec
 from orchestr8.worker.runtime.isolation import ContainerSecurity
 from orchestr8.worker.runtime.podman import PodmanRuntime, open_podman
@@ -68,6 +68,36 @@ async def test_both_kinds_of_sandbox_share_the_same_things(may_pin: bool, tmp_pa
     assert_nothing_is_left()
 
 
+@pytest.mark.parametrize("may_pin", [False, True])
+async def test_sysctls_are_set_once_for_each_start_of_the_sandbox(may_pin: bool) -> None:
+    ping, port = "/proc/sys/net/ipv4/ping_group_range", "/proc/sys/net/ipv4/ip_unprivileged_port_start"
+    spec = replace(PINNED, may_pin=may_pin, sysctls={**SYSCTLS, "net.ipv4.ip_unprivileged_port_start": "0"})
+    async with open_podman(SOCKET) as runtime:
+        sandbox = await runtime.create_sandbox(spec)
+        assert await output(runtime, sandbox, "main", f"cat {ping} {port}") == ["0", "77", "0"]
+        change = f"echo 5 9 >{ping}; echo 500 >{port}"
+        await output(runtime, sandbox, "debug", change, security=ContainerSecurity(privileged=True))
+        assert await output(runtime, sandbox, "main", f"cat {ping} {port}", attempt=1) == ["5", "9", "500"]
+        if may_pin:
+            namespaces.unpin(ROOT / spec.pod_uid)  # like a reboot
+            sandbox = await runtime.start_sandbox(sandbox.id)
+            assert await output(runtime, sandbox, "main", f"cat {ping} {port}", attempt=2) == ["0", "77", "0"]
+        await runtime.remove_sandbox(sandbox.id)
+    assert_nothing_is_left()
+
+
+async def test_empty_sandbox_of_the_previous_release_gets_its_sysctls() -> None:
+    labels = {**translate.pinned_sandbox_body(PINNED)["labels"]}
+    labels.pop("io.orchestr8.pod.sysctls-applied", None)
+    podman("pod", "create", "--infra=false", "--share-parent=false", *(f"--label={k}={v}" for k, v in labels.items()))
+    namespaces.pin(ROOT / PINNED.pod_uid, {})
+    async with open_podman(SOCKET) as runtime:
+        (sandbox,) = await runtime.list_sandboxes()
+        assert await output(runtime, sandbox, "main", "cat /proc/sys/net/ipv4/ping_group_range") == ["0", "77"]
+        await runtime.remove_sandbox(sandbox.id)
+    assert_nothing_is_left()
+
+
 async def test_a_new_worker_adopts_both_kinds_and_empty_sandboxes() -> None:
     async with open_podman(SOCKET) as runtime:
         created = [await runtime.create_sandbox(replace(PINNED, pod_uid="empty"))]
@@ -99,7 +129,7 @@ async def test_partly_pinned_sandbox_is_not_running_until_it_is_restarted() -> N
 async def test_namespaces_of_pods_that_others_removed_are_released() -> None:
     async with open_podman(SOCKET) as runtime:
         sandbox = await runtime.create_sandbox(PINNED)
-        await trio.to_thread.run_sync(namespaces.pin, ROOT / "removed-while-the-worker-was-down")
+        await trio.to_thread.run_sync(namespaces.pin, ROOT / "removed-while-the-worker-was-down", {})
         podman("pod", "rm", sandbox.id)
         assert await runtime.list_sandboxes() == []
     assert_nothing_is_left()
