@@ -1,6 +1,7 @@
 """Record the Events of the scheduler, controllers and nodes, which users see with ``describe``. Pure.
 
 An Event's name is a hash of its content, so a repeated event increments the count instead of creating a second object.
+Numbers do not count as content in the events that a node repeats with a new measurement each time.
 
 Source: Kubernetes, Event v1 (involvedObject, count, firstTimestamp, lastTimestamp).
 """
@@ -10,6 +11,7 @@ from __future__ import annotations
 import contextlib
 import datetime as dt
 import hashlib
+import re
 from collections.abc import Awaitable, Callable, Iterable
 from datetime import datetime
 
@@ -37,11 +39,22 @@ FAILED_RECONCILE_PREFIX = "Cannot apply changes: "
 FAILED_RECONCILE_INTERVAL_SECONDS = 60.0
 # Where one of our controllers replaces two in Kubernetes, maps (controller, kind) to the second controller's name.
 _COMPONENTS = {("replicaset-controller", "ReplicationController"): "replication-controller"}
+# Nodes repeat these while a problem lasts or a container restarts, and their messages can contain sizes, durations or
+# times. Other events stay separate, because a number may be all that identifies their subject, such as a snapshot.
+_MEASURED_REASONS = frozenset(
+    {
+        *("Failed", "FailedCreatePodSandBox", "FailedMount", "FailedPostStartHook", "FreeDiskSpaceFailed"),
+        *("Pulled", "SnapshotFailed", "Unhealthy", "VolumeFailedDelete"),
+    }
+)
+_NUMBER = re.compile(r"(?<![^\s(\[=])[0-9][0-9.:TZ-]*")  # only at the start of a word, unlike in data-1 or web:2
 
 
 def event_name(report: EventReport, component: str, host: str) -> str:
-    """Return the name of the Event for this report. Identical reports get the same name."""
+    """Return the name of the Event for this report. Repetitions of a report get the same name."""
     regarding, message = report.regarding, report.message[:MESSAGE_CHARS]
+    if host and report.reason in _MEASURED_REASONS:
+        message = _NUMBER.sub("0", message)
     digest = hashlib.blake2b(
         "\0".join((regarding.uid, regarding.field_path, report.type, report.reason, message, component, host)).encode(),
         digest_size=8,
@@ -52,7 +65,7 @@ def event_name(report: EventReport, component: str, host: str) -> str:
 def event_write(
     view: View, report: EventReport, *, component: str, host: str, now: dt.datetime, uid: str
 ) -> TransactionStep | None:
-    """Return the step that creates the Event with ``uid``, or increments its count if it exists.
+    """Return the step that creates the Event with ``uid``, or updates its count and message if it exists.
 
     Return None if the namespace is missing or being deleted. Routine Events of pods are also dropped while they
     arrive faster than they expire, because they would otherwise fill the store.
@@ -70,7 +83,9 @@ def event_write(
     timestamp = to_seconds(now)
     existing = view.get(Event, namespace, name)
     if existing is not None:
-        counted = msgspec.structs.replace(existing, count=(existing.count or 1) + 1, last_timestamp=timestamp)
+        counted = msgspec.structs.replace(
+            existing, message=message, count=(existing.count or 1) + 1, last_timestamp=timestamp
+        )
         return TransactionStep((unchanged(existing),), (put(counted),))
     event = Event(
         metadata=ObjectMeta(name=name, namespace=namespace, uid=uid, creation_timestamp=timestamp),
