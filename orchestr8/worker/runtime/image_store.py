@@ -79,7 +79,7 @@ class PullProgress(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class DiskUse(msgspec.Struct, frozen=True, kw_only=True):
-    """Usage of the image file system. ``used_bytes`` includes space that is reserved for root."""
+    """Usage of the image file system. As in df's percentage, free blocks that are reserved for root do not count."""
 
     used_bytes: int
     capacity_bytes: int

@@ -351,5 +351,5 @@ def _auth_header(login: PullCredentials) -> str:
 def disk_use(directory: str) -> DiskUse:
     """Return the usage of the file system that contains a directory."""
     stat = os.statvfs(directory)
-    capacity = stat.f_blocks * stat.f_frsize
-    return DiskUse(used_bytes=capacity - stat.f_bavail * stat.f_frsize, capacity_bytes=capacity)
+    used_bytes = (stat.f_blocks - stat.f_bfree) * stat.f_frsize
+    return DiskUse(used_bytes=used_bytes, capacity_bytes=used_bytes + stat.f_bavail * stat.f_frsize)

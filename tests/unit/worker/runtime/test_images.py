@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
-from orchestr8.worker.runtime.image_store import PullProgress, RegistryTrust
-from orchestr8.worker.runtime.podman_images import PullReport
+from orchestr8.worker.runtime.image_store import DiskUse, PullProgress, RegistryTrust
+from orchestr8.worker.runtime.podman_images import PullReport, disk_use
 from orchestr8.worker.runtime.registry_files import RegistryFiles
 
 LINES = (
@@ -74,3 +75,9 @@ def test_operators_own_certificate_is_kept(tmp_path: Path) -> None:
     RegistryFiles(tmp_path).set(RegistryTrust(authorities={"r.lab": "PEM"}))
     RegistryFiles(tmp_path).set(RegistryTrust())
     assert certificate.read_text() == "theirs" and len(list(certificate.parent.iterdir())) == 1
+
+
+def test_reserved_blocks_count_as_neither_used_nor_available(monkeypatch: pytest.MonkeyPatch) -> None:
+    blocks = SimpleNamespace(f_frsize=4096, f_blocks=1000, f_bfree=700, f_bavail=100)
+    monkeypatch.setattr("os.statvfs", lambda _: blocks)
+    assert disk_use("/images") == DiskUse(used_bytes=300 * 4096, capacity_bytes=400 * 4096)
