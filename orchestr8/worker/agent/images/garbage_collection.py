@@ -95,9 +95,12 @@ class ImageGarbageCollector:
             self._images.forget_all()
         if missing_bytes and not needed_bytes:
             percent = 100 * disk.used_bytes // max(1, disk.capacity_bytes)
+            why = "the remaining pulled images are in use, were used recently, or were also tagged or loaded by hand"
+            if sum(image.id in changed.images for image in images) == len(unused):
+                why = "the node has no pulled image to remove"
             message = (
                 f"The image file system is {percent} % full (threshold {settings.high_threshold_percent} %); "
-                f"{missing_bytes} more bytes must be freed, but every pulled image is in use: see `orchestr8 status`"
+                f"{missing_bytes} more bytes must be freed, but {why}: see `orchestr8 status`"
             )
             context.outbox.node_warning(context.settings.node_name, "FreeDiskSpaceFailed", message)
         return removed_bytes

@@ -261,6 +261,28 @@ async def test_full_disk_removes_unused_images_pulled_before_a_restart(
         assert {"localhost/by-hand:1", "r.lab/stays:1"} <= set(w.runtime.images.here)
 
 
+@pytest.mark.parametrize(
+    ("has_pulled", "why"),
+    [
+        (False, "the node has no pulled image to remove"),
+        (True, "the remaining pulled images are in use, were used recently, or were also tagged or loaded by hand"),
+    ],
+)
+async def test_full_disk_warning_says_why_nothing_is_removed(
+    autojump_clock: MockClock, has_pulled: bool, why: str
+) -> None:
+    async with world() as w:
+        w.runtime.images.add("localhost/by-hand:1")
+        w.cluster.put(web("p", image=WEB if has_pulled else "localhost/by-hand:1"))
+        await w.cluster.until(lambda: w.cluster.ready("uid-p"))
+        w.runtime.images.use = DiskUse(used_bytes=900, capacity_bytes=1000)
+        await w.cluster.until(lambda: "FreeDiskSpaceFailed" in dict(w.cluster.events))
+        assert dict(w.cluster.events)["FreeDiskSpaceFailed"] == (
+            "The image file system is 90 % full (threshold 85 %); "
+            f"100 more bytes must be freed, but {why}: see `orchestr8 status`"
+        )
+
+
 async def test_a_pods_status_names_the_digest_of_its_image(autojump_clock: MockClock) -> None:
     async with world() as w:
         w.runtime.images.here[WEB] = Image(id="x", names=(WEB,), size_bytes=1, digest=f"sha256:{'a' * 64}")
