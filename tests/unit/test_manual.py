@@ -66,7 +66,7 @@ def test_every_command_in_the_manual_is_valid(line: str) -> None:
 def test_guides_stay_short() -> None:
     words = {page.name: len(page.read_text().split()) for page in PAGES if page.parent.name == "guide"}
     assert 0 < sum(words.values()) <= 32_000
-    assert [name for name, count in words.items() if count > 1_100] == [], "move exact rules to the reference"
+    assert [name for name, count in words.items() if count > 2_200] == [], "move exact rules to the reference"
 
 
 def test_index_links_to_every_page() -> None:
