@@ -1,4 +1,4 @@
-"""Generate the conformance pages in docs/reference/ from the behaviour lists, their tests and the test results.
+"""Generate the conformance pages in docs/development/ from the behaviour lists, their tests and the test results.
 
 The page itself stores the results. A partial run therefore keeps the results of all other tests, including tests that
 moved to another file.
@@ -31,7 +31,7 @@ stand-in images. This is not a certification, and behaviour newer than 1.28 is c
 ## Our own tests
 
 The lists map each behaviour on Kubernetes' public conformance list (`tests/conformance/behaviours.txt`) to
-[our tests](../development/testing.md) for it. `make conformance` runs them and generates this page. A version
+[our tests](testing.md) for it. `make conformance` runs them and generates this page. A version
 in parentheses is the first that required the behaviours before it.
 """
 _GATEWAY_HEAD = """# Gateway API conformance
@@ -59,8 +59,8 @@ class Suite:
 
 
 SUITES = (
-    Suite("behaviours.txt", ROOT / "docs/reference/conformance.md", _HEAD),
-    Suite("gateway_cases.txt", ROOT / "docs/reference/gateway-conformance.md", _GATEWAY_HEAD),
+    Suite("behaviours.txt", ROOT / "docs/development/conformance.md", _HEAD),
+    Suite("gateway_cases.txt", ROOT / "docs/development/gateway-conformance.md", _GATEWAY_HEAD),
 )
 # A list item is either a subject, or "NAME; NAME (RELEASE); NAME (RELEASE): TESTS". It is indented under its subject.
 _ITEM = re.compile(r"(?P<indent> *)- (?P<names>.+?)(?:: (?P<tests>\[\w+\]\(.*))?")

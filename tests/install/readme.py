@@ -8,7 +8,7 @@ import textwrap
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-_COUNTED = "docs/reference/commands-counted.md"
+_COUNTED = "docs/development/commands-counted.md"
 
 
 def blocks(heading: str, page: str = "README.md") -> list[list[str]]:

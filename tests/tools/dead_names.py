@@ -135,7 +135,7 @@ def main() -> int:
         print(
             "A comment, docstring or document names a file or module that does not exist (any more).\n"
             "Write its present name, or the end of its path (agent/pods/sync.py); better, say what it does instead.\n"
-            "docs/reference/conformance.md follows tests that moved: .venv/bin/python -m tests.conformance none"
+            "docs/development/conformance.md follows tests that moved: .venv/bin/python -m tests.conformance none"
         )
     return 1 if dead else 0
 

@@ -24,7 +24,7 @@ from orchestr8.master.operation_types import OPERATION_TYPES
 from tests import ROOT
 
 PAGES = [*ROOT.glob("*.md"), *(ROOT / "docs").glob("guide/*.md"), *(ROOT / "docs").glob("reference/*.md")]
-MANUAL = "\n".join(page.read_text().replace("\\\n", "") for page in sorted(PAGES) if page.name != "conformance.md")
+MANUAL = "\n".join(page.read_text().replace("\\\n", "") for page in sorted(PAGES))
 SETTINGS = (ROOT / "docs" / "reference" / "settings.md").read_text()
 QUOTED = re.findall(r"`(orchestr8 [a-z][^`]*)`", MANUAL)
 IN_BLOCKS = re.findall(r"^ *(?:\w+# )?(orchestr8 [a-z][^#\n]*)", MANUAL, flags=re.MULTILINE)
