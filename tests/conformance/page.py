@@ -22,17 +22,13 @@ Outcomes = Mapping[tuple[str, str], str]
 
 _HEAD = """# Kubernetes conformance
 
-## The upstream suite
-
-On commit 961f5a10, the Kubernetes 1.28.4 suite passed 377 of its 380 conformance specs unchanged. The other three pass
-once their expectations are those of 1.34. The suite was built from a third party's copy of the source and run with
-stand-in images. This is not a certification, and behaviour newer than 1.28 is covered only by our own tests.
-
-## Our own tests
+This page covers our own tests. For Kubernetes' suite, see [the test reports](test-reports.md#kubernetes-conformance).
 
 The lists map each behaviour on Kubernetes' public conformance list (`tests/conformance/behaviours.txt`) to
 [our tests](testing.md) for it. `make conformance` runs them and generates this page. A version
 in parentheses is the first that required the behaviours before it.
+
+## Results
 """
 _GATEWAY_HEAD = """# Gateway API conformance
 
