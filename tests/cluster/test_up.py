@@ -1,4 +1,4 @@
-"""Tests of the README's single-host quick start: `orchestr8 up`, then the example."""
+"""Tests of a single host without systemd: `orchestr8 up`, then the example."""
 
 from __future__ import annotations
 

@@ -12,9 +12,10 @@ _COUNTED = "docs/development/commands-counted.md"
 
 
 def blocks(heading: str, page: str = "README.md") -> list[list[str]]:
-    """Return the lines of each code block under the heading, in order."""
+    """Return the lines of each code block under the heading of the second or third level, in order."""
     text = (ROOT / page).read_text()
-    (section,) = re.findall(rf"^## {re.escape(heading)}\n(.*?)(?:^## |\Z)", text, re.MULTILINE | re.DOTALL)
+    pattern = rf"^(###?) {re.escape(heading)}\n(.*?)(?:^## |^\1 |\Z)"
+    ((_, section),) = re.findall(pattern, text, re.MULTILINE | re.DOTALL)
     code_blocks = re.findall(r"^ *```\n(.*?)^ *```$", section, re.MULTILINE | re.DOTALL)
     return [textwrap.dedent(block).splitlines() for block in code_blocks]
 

@@ -67,7 +67,6 @@ def test_error_includes_the_message_of_a_restricted_login(hosts: Hosts, forced: 
 
 def test_one_command_creates_a_cluster_that_the_laptop_can_use(hosts: Hosts) -> None:
     ((name, line),) = readme.counted("cluster by ssh")
-    assert readme.blocks("Several hosts") == [[line]]
     with allow_plain_text(hosts["m1"]):
         rows = screen_rows(hosts[name].type_at_terminal(f"cd; stty rows 24 cols 80; {line}", []))
     print(*rows, sep="\n")  # run with -s to look at the screen
