@@ -11,10 +11,6 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 PAGE = ROOT / "docs" / "reference" / "programs.md"
 EXTENTS = ("ran its main job", "only started", "only installed", "only a dry run")
-NOT_RUN = (
-    *("prometheus-adapter", "nfs-subdir-external-provisioner", "local-path-provisioner"),
-    *("Fluent Bit", "Promtail", "Vector", "Grafana", "Envoy Gateway"),
-)
 _TEXT = """\
 # Programs known to work
 
@@ -22,43 +18,13 @@ The tests run these third-party programs unmodified, from Debian, conda-forge or
 official images. `python -m tests.tools.known_programs` generates this page from the tests' markers.
 
 {sections}
-## Eight whole applications
+## Other programs
 
-[The fleet](../development/testing.md#the-fleet) runs Wagtail, Gitea, WordPress, Next.js, MediaWiki, Redmine, DokuWiki
-and Prefect. That page has their versions, and says how far each has run. Their images and those of their databases are
-stand-ins, which we assemble from Debian, conda-forge, npm and PyPI packages.
-
-## Ran once, outside the tests
-
-On commit 961f5a10, these programs ran once as pods, on one master and one worker. They were built from source, with
-shared library versions and without the code for cloud providers, so they were not the official binaries. The tests do
-not repeat these runs.
-
-| program | what ran |
-|---|---|
-| cert-manager 1.19 | its webhook, CA injection, three issuers, and HTTP-01 through the built-in ingress |
-| external-secrets 0.20 | its webhook, a token request and the sync of a Secret |
-| Flux's kustomize-controller 1.7 | apply, health checks, drift repair and pruning, without Flux's other controllers |
-| KEDA 2.19 | scaling from 0 to 2 and back through its external metrics API, without its admission webhook |
-| metrics-server 0.8 | scrapes with verified TLS, and `kubectl top` |
-| prometheus-operator 0.87 | the chart kube-prometheus-stack 80.11 without Grafana; 10 of its 11 targets were up |
-| sealed-secrets 0.34 | sealing and validation through the Service proxy |
-
-## Only its requests compared
-
-ingress-nginx, Kyverno, MetalLB, Reloader, Strimzi, and Zalando's Postgres operator with Patroni have not been run.
-[Tests](../../tests/kubernetes/test_operator_calls.py) send a selection of the unusual requests in their source code to
-both orchestr8 and kube-apiserver, and compare the responses. MetalLB needs
+The tests also run [eight whole applications](../development/testing.md#the-fleet), such as WordPress and Gitea.
+[The test reports](../development/test-reports.md#third-party-programs) list the operators that have run only once or
+not at all. The interfaces that they need are implemented: the [kubelet API](kubelet-api.md),
+[aggregated API servers](../development/design/extensions.md) and [log files](pods.md#log-collectors). MetalLB needs
 [`requireClass`](../guide/configure.md#load-balancer-addresses).
-
-## Not tested
-
-{not_run}.
-
-The interfaces that they need are implemented: the [kubelet API](kubelet-api.md),
-[aggregated API servers](../development/design/extensions.md) and
-[log files](pods.md#log-collectors). The tests run Prometheus with
-[the example configuration](../examples/prometheus.yaml), not with the kube-prometheus manifests.
 """
 
 
@@ -88,8 +54,7 @@ def text() -> str:
     """Return the generated page."""
     ordered = sorted(runs(), key=lambda run: (EXTENTS.index(run.extent), run.program.lower()))
     sections = [_section(extent, list(members)) for extent, members in groupby(ordered, key=lambda run: run.extent)]
-    not_run = [name for name in NOT_RUN if name not in {run.program for run in ordered}]
-    return _TEXT.format(sections="\n".join(sections), not_run=", ".join(not_run))
+    return _TEXT.format(sections="\n".join(sections))
 
 
 def _section(extent: str, members: list[Run]) -> str:

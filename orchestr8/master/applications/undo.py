@@ -80,8 +80,8 @@ async def repair_command(session: ReleaseSession, record: ReleaseRecord) -> str:
     boundaries = boundaries_in(view, namespace)
     scope = boundaries.owner_of(workload) or Scope(APPLICATION, session.name)
     claims, _ = snapshot_claims(view, namespace, claims_of_point(view, namespace, scope))
-    if not claims:
-        return f"orchestr8 volume restore CLAIM -n {namespace} --from latest  # or deploy a fix"
+    if not claims:  # the latest backup may already have the damage
+        return f"orchestr8 volume list-backups CLAIM -n {namespace}  # restore one from before the release"
     shared = boundaries.of(scope).shared if scope.kind != DATABASE else {}
     parts = sorted({part for each in claims if (part := shared.get(Ref(CLAIM, each.claim.metadata.name)))})
     included = "".join(f" --include {quote(each.name)}" for each in parts)
