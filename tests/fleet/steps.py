@@ -202,7 +202,7 @@ def let_the_blog_sleep(fleet: Fleet) -> None:
         for kind in blog.kinds:
             with blog.turn:  # which keeps the client away
                 blog.run("wait app/blog --for=jsonpath={.status.health}=Sleeping --timeout=10m")
-                assert not blog.list_containers()
+                assert "pod/blog-" not in blog.run("get pods -o name")
             blog.write(kind)
         blog.run("""patch app/blog --type merge -p '{"spec": {"sleepAfter": null}}'""")
         blog.run("wait app/blog --for=condition=Ready --timeout=10m")
