@@ -127,7 +127,7 @@ core.register_task(function()
     local socket = open_session("prompt")
     local opened_at, reported_at, full_at = os.time(), os.time(), os.time()
     repeat
-        core.msleep(LOOK_MILLISECONDS)
+        sleep_until_next_look()
         local info = core.get_info()
         has_drained = info.Stopping == 1 and info.CurrConns == 0
         if info.Stopping == 0 and (not socket or os.time() - opened_at > SESSION_SECONDS // 2) then

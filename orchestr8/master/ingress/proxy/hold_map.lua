@@ -193,7 +193,7 @@ end
 local had_queues = false
 local function poll(pid)
     local has_changed, holds = read_file(), unexpired_holds()
-    local earlier, pause = published, POLL_MILLISECONDS
+    local earlier, pause = published, POLL_MILLISECONDS - core.now().usec // 1000 % POLL_MILLISECONDS -- as other tasks
     local tracked = file_text ~= "" and core.backends[TABLE].stktable:dump() or {}
     local has_queues = report_uses(("%s/used-%d"):format(DIRECTORY, pid), tracked) or next(holds) ~= nil
     if has_changed or has_queues or had_queues then

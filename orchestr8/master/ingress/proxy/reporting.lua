@@ -8,6 +8,11 @@ local TOKEN_CHARS = 20
 local run = os.getenv("RUN") -- without signals, the supervisor gives each process a subdirectory
 local volume = run:gsub("/process%-%d+$", "") .. "/"
 
+-- Waking the process costs more than an idle task's work, so the tasks share their ticks. A timer may fire early.
+local function sleep_until_next_look()
+    core.msleep(LOOK_MILLISECONDS + 10 - (core.now().usec // 1000 + 10) % LOOK_MILLISECONDS)
+end
+
 -- Lua has no access to a backend's description, except in the configuration file.
 local sites, uids, section, backend_count = {}, {}, nil, 0
 for line in io.lines("haproxy.cfg") do

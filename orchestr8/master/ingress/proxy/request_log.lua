@@ -146,7 +146,7 @@ do
     core.register_task(function()
         local looks, marks = 0, 0
         while is_reading do
-            core.msleep(LOOK_MILLISECONDS)
+            sleep_until_next_look()
             looks = looks + 1
             pcall(write)
             if looks % (1000 // LOOK_MILLISECONDS) == 0 then

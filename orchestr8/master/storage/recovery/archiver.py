@@ -34,6 +34,7 @@ from orchestr8.master.storage.recovery.points import KEEP_WAL_FOR
 from orchestr8.master.volume_rules.backup_target import read_target, target_repository
 from orchestr8.master.volume_rules.volume_backups import claim_of, status_in
 from orchestr8.store.command import Key
+from orchestr8.store.view import View
 from orchestr8.util.retries import Backoff
 
 _UPLOAD_SECONDS = 30.0  # half of the minute that a lost host may cost; the upload gets the rest
@@ -41,17 +42,25 @@ _STOPPING_SECONDS, _STOPPING_UPLOADS = 0.25, 60
 _REVIEW_UPLOADS = 240  # in case backups are rarer than hourly
 _LATE = dt.timedelta(seconds=60)
 _RANGES_MAX, _ERROR_CHARS = 10, 500
+_BACKOFF = Backoff(5, 30)
+_KINDS = frozenset({"PersistentVolume", "PersistentVolumeClaim", "Node", "ConfigMap"})
 
 
 def archive_jobs(deps: FeatureDeps) -> Iterator[LeaderJob]:
-    view = deps.store.view()
+    for claim, volume, node, is_on in deps.store.view().derived(_KINDS, _find_databases):
+        archiver = _Archiver(deps, claim, volume, node)
+        perform = archiver.run if is_on else archiver.turn_off
+        yield LeaderJob((volume.metadata.uid, node, is_on), perform, claim.metadata.namespace, _BACKOFF)
+
+
+def _find_databases(view: View) -> list[tuple[PersistentVolumeClaim, PersistentVolume, str, bool]]:
+    """Return each PostgreSQL volume with its claim, its node, and whether it is archived."""
+    found = []
     for volume in () if is_drill(view) else view.list(PersistentVolume):
         claim = claim_of(view, volume)
         if claim and claim.metadata.labels.get(ENGINE_LABEL) == POSTGRES and (node := wal_node(view, volume)):
-            archiver = _Archiver(deps, claim, volume, node)
-            is_on = is_archived(view, volume)
-            perform = archiver.run if is_on else archiver.turn_off
-            yield LeaderJob((volume.metadata.uid, node, is_on), perform, claim.metadata.namespace, Backoff(5, 30))
+            found.append((claim, volume, node, is_archived(view, volume)))
+    return found
 
 
 class _Archiver:

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import ctypes
 import errno
+import functools
 import os
 import re
-from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
@@ -130,15 +130,22 @@ class _Mount(NamedTuple):
         return self.rest.partition(b" - ")[2].split(b" ")[1]
 
 
-def _mount_table(process: str = "self") -> Iterator[_Mount]:
-    """Yield each mount of a process.
+def _mount_table(process: str = "self") -> list[_Mount]:
+    """Return each mount of a process.
 
     The table includes directory names chosen by containers, which may contain any bytes except field and line
     separators.
     """
-    for line in filter(None, Path("/proc", process, "mountinfo").read_bytes().split(b"\n")):
-        number, _, device, root, point, rest = line.split(b" ", 5)
-        yield _Mount(_unescaped(root), _unescaped(point), rest, number, device)
+    return _parse_mounts(Path("/proc", process, "mountinfo").read_bytes())
+
+
+@functools.lru_cache(1)  # an idle worker reads the same table every few seconds
+def _parse_mounts(table: bytes) -> list[_Mount]:
+    rows = (line.split(b" ", 5) for line in table.split(b"\n") if line)
+    return [
+        _Mount(_unescaped(root), _unescaped(point), rest, number, device)
+        for number, _, device, root, point, rest in rows
+    ]
 
 
 def _unescaped(path: bytes) -> bytes:

@@ -6,7 +6,8 @@ A capacity limits a writer without the worker's help, so the guard has to be qui
 
 The guard also knows which volumes *rest*: those that are not mounted, and the thin ones that nothing has changed for a
 minute. btrfs commits a transaction after 30 s, so the next change of such a volume must either begin a new one, or
-reserve space for a buffered write. Two counters in /sys show both.
+reserve space for a buffered write. Two counters in /sys show both. Those of a resting volume without a pod are read
+only once a minute, because a node may have hundreds.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ import math
 import os
 import re
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Container, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TypeVar
@@ -40,7 +41,7 @@ RESERVE = ".reserve"
 _BUSY_SECONDS, _IDLE_SECONDS, _REVIEW_SECONDS = 0.05, 0.25, 5.0
 _TRIM_SECONDS, _RETRY_SECONDS = 30.0, 1.0
 _ACTIVE_SECONDS, _GROWTH_HALF_LIFE_SECONDS = 600.0, 3600.0
-_QUIET_SECONDS = 60.0
+_QUIET_SECONDS, _UNUSED_SECONDS = 60.0, 60.0
 _BUSY_BYTES = 16 * MIB
 _WORK_SHARE = 10  # measuring takes at most this fraction of the time
 _WRITTEN = re.compile(rb"^nr_dirtied (\d+).*^pgpgout (\d+)", re.MULTILINE | re.DOTALL)
@@ -69,6 +70,7 @@ class _Volume:
     version: str = ""
     changed_at: float = math.inf
     measured_at: float = 0
+    rested_at: float = -math.inf
     growth_bytes: float = 0
     growth_in_shortage_bytes: int = 0
     active_at: float = -math.inf
@@ -120,9 +122,11 @@ class SpaceGuard:
                 for job in jobs:
                     nursery.start_soon(self._in_thread, job)
                 await trio.sleep(max(_BUSY_SECONDS, min(_WORK_SHARE * (trio.current_time() - started), _IDLE_SECONDS)))
-                has_volumes = self._volumes or in_force.bounds
-                with trio.move_on_at(next_tick(_REVIEW_SECONDS) if has_volumes else math.inf) as waiting:
-                    nursery.start_soon(self._cancel_when_busy, waiting)
+                has_writers = bool(self._awake or in_force.bounds)
+                seconds = _REVIEW_SECONDS if has_writers else _UNUSED_SECONDS
+                with trio.move_on_at(next_tick(seconds) if has_writers or self._volumes else math.inf) as waiting:
+                    if has_writers:
+                        nursery.start_soon(self._cancel_when_busy, waiting)
                     await self.woken.wait()
                 waiting.cancel()
 
@@ -155,8 +159,9 @@ class SpaceGuard:
 
     def _review(self, policy: SpacePolicy) -> list[Job]:
         now, self._activity = time.monotonic(), self._read_activity()
-        measured = self._measure_volumes(now)
+        measured, unused = self._measure_volumes(now, policy.bounds)
         host = self._measure_host(policy)
+        measured += unused if host.spare_bytes <= 0 else ()
         self._keep_reserve(host)
         if host.spare_bytes > 0:
             for volume in self._volumes.values():
@@ -179,15 +184,22 @@ class SpaceGuard:
                     jobs.append(functools.partial(_run_job, volume, kind, work))
         return jobs
 
-    def _measure_volumes(self, now: float) -> list[str]:
-        """Return the volumes whose usage is known. One whose capacity is changing keeps its last measurement."""
+    def _measure_volumes(self, now: float, with_pods: Container[str]) -> tuple[list[str], list[str]]:
+        """Return the volumes whose usage is known, and the unused ones that were skipped.
+
+        A volume whose capacity is changing keeps its last measurement.
+        """
         known = {volume.target: (name, volume) for name, volume in self._volumes.items()}
-        found, measured, awake = {}, [], set()
+        found, measured, unused, awake = {}, [], [], set()
         real_root = self._directories.root.resolve()
         for target in kernel.mounted_below(real_root):  # includes the directory itself if it has a disk of its own
             name, volume = known.get(target, ("", None))
-            if volume is not None and volume.is_resting():
+            if volume is not None and volume.name not in with_pods and now - volume.rested_at < _UNUSED_SECONDS:
                 found[name] = volume
+                unused.append(name)
+                continue
+            if volume is not None and volume.is_resting():
+                found[name], volume.rested_at = volume, now
                 measured.append(name)
                 continue
             mount_point = self._directories.root / Path(target).relative_to(real_root)
@@ -214,11 +226,11 @@ class SpaceGuard:
                     volume.record(usage, now)
                     if (counters, version) != (volume.counters, volume.version):
                         volume.counters, volume.version, volume.changed_at = counters, version, now
-                    volume.measured_at = now
+                    volume.measured_at, volume.rested_at = now, -math.inf
                     measured.append(name)
         self._volumes, self._awake = found, frozenset(awake)
         space.forget_terms(except_of=[each.disk for each in found.values()])
-        return measured
+        return measured, unused
 
     def _locate(self, volume: _Volume, disk: VolumeDisk, target: str) -> None:
         """A generation is renamed while it is mounted, and only then becomes the current one."""
@@ -323,6 +335,7 @@ def _run_job(volume: _Volume, kind: str, work: Job) -> None:
         get_logger().debug("failed to adjust a volume", job=kind, path=str(volume.disk.generation), why=error.message)
     finally:
         volume.changed_at = time.monotonic()  # freeing the image's blocks needs no transaction
+        volume.rested_at = -math.inf
         volume.not_before[kind] = time.monotonic() + (_TRIM_SECONDS if kind == "trim" else pause_seconds)
 
 

@@ -129,6 +129,32 @@ async def test_unchanged_volume_is_not_measured_until_any_change(host: Path, mon
         assert measure.called and woken.is_set()
 
 
+async def test_resting_volume_without_a_pod_is_skipped_until_it_has_one(host: Path, monkeypatch) -> None:
+    async def review() -> None:
+        count = measure_host.call_count
+        while measure_host.call_count < count + 2:  # the first one may have begun earlier
+            volumes.disks.review_space()
+            await trio.sleep(0.05)
+
+    volumes, bounds = start(host), {}
+    monkeypatch.setattr(space_guard, "_QUIET_SECONDS", 0.01)
+    monkeypatch.setattr(space_guard, "_UNUSED_SECONDS", 3600)
+    monkeypatch.setattr(space_guard, "HostSpace", measure_host := Mock(wraps=space_guard.HostSpace))
+    async with guarding(volumes, bounds):
+        sync_file_system(files := await create(volumes))
+        with trio.fail_after(60):
+            await review()
+            while not volumes.disks.is_resting("pv"):
+                await review()
+            monkeypatch.setattr(space_guard, "_QUIET_SECONDS", 60)
+            await write(files / "file", 1)
+            await review()
+            assert volumes.disks.is_resting("pv")
+            bounds["pv"] = FIXED
+            await review()
+            assert not volumes.disks.is_resting("pv")
+
+
 async def _set_when_woken(volumes: LinuxVolumes, woken: trio.Event) -> None:
     await volumes.disks.wait_until_woken()
     woken.set()
