@@ -112,7 +112,7 @@ def _proxies(directory: Path) -> Iterator[dict[str, _Running]]:
             return _Running(address, process.pid)
 
         def without(name: str, lines: re.Pattern[str]) -> _Running:
-            proxy = stack.enter_context(running_proxy(directory / name, LOOK_SECONDS="0.1", QUIET_SECONDS="0.5"))
+            proxy = stack.enter_context(running_proxy(directory / name, LOOK_SECONDS="0.1", QUIET_SECONDS="1"))
             files = haproxy.configuration(routes)
             verdict = proxy.offer(files | {haproxy.MAIN_FILE: lines.sub("", files[haproxy.MAIN_FILE])})
             assert verdict.startswith("proxy: serves"), verdict
@@ -120,7 +120,7 @@ def _proxies(directory: Path) -> Iterator[dict[str, _Running]]:
 
         answering = f"frontend all\n  bind {_BACKEND}:{backend}\n  http-request return status 200\n"
         start("backend", (_BACKEND, backend), f"global\n  nbthread 1\n{_DEFAULTS}{answering}", *_HAPROXY)
-        ours = stack.enter_context(running_proxy(directory / "ours", LOOK_SECONDS="0.1", QUIET_SECONDS="0.5"))
+        ours = stack.enter_context(running_proxy(directory / "ours", LOOK_SECONDS="0.1", QUIET_SECONDS="1"))
         ours.serve(routes)
         (directory / "hosts.map").write_text("".join(f"s{n}.lab s{n}\n" for n in range(HOSTS)))
         yield {

@@ -36,14 +36,14 @@ from orchestr8.api.network.service import Endpoint, EndpointSlice, Service
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage.volume import BUSY
 from orchestr8.api.workloads.daemon_set import DaemonSet
-from orchestr8.api.workloads.replicas import Deployment, ReplicaSet
+from orchestr8.api.workloads.replicas import Deployment, DeploymentCondition, ReplicaSet
 from orchestr8.api.workloads.sleep import CANNOT_SLEEP, REASONS_WITHOUT_PODS, WAKING
 from orchestr8.api.workloads.stateful import StatefulSet
 from orchestr8.master.access.operation_requests import unfinished_requests
 from orchestr8.master.state.proxy_pods import proxy_nodes
 from orchestr8.master.state.site_dependencies import services_calling
 from orchestr8.master.state.sites import site_services
-from orchestr8.master.state.sleep import sleep_reason
+from orchestr8.master.state.sleep import sleep_condition
 from orchestr8.master.volume_rules.pod_volumes import is_pinned, volumes_of_pod
 from orchestr8.store.view import View
 
@@ -57,26 +57,31 @@ def hold_marks(
     view: View, service: Service, slices: Sequence[EndpointSlice], desired: Sequence[Endpoint], now: dt.datetime
 ) -> dict[str, str]:
     """Return the annotations for the Service's slices. ``slices`` are the stored ones."""
-    reasons = _sleep_reasons(view, service)
-    if not reasons.isdisjoint((*REASONS_WITHOUT_PODS, WAKING)) and not any(map(can_serve, desired)):
-        return {SLEEP: DORMANT}
-    return _replacement_marks(view, service, slices, desired, now) | ({SLEEP: WATCHED} if reasons else {})
+    conditions = _sleep_conditions(view, service)
+    reasons = {each.reason for each in conditions}
+    if reasons.isdisjoint((*REASONS_WITHOUT_PODS, WAKING)) or any(map(can_serve, desired)):
+        marks = {} if any(each.is_ready for each in desired) else _replacement_marks(view, service, slices, now)
+        return marks | ({SLEEP: WATCHED} if reasons else {})
+    # A site waits for its waking database. Its own connection would be dropped, and repeated only after a second.
+    woken_at = max(filter(None, (each.last_update_time for each in conditions if each.reason == WAKING)), default=None)
+    marks = _replacement_marks(view, service, (), now, woken_at.isoformat()) if woken_at else {}
+    return (marks if SITES_HELD in marks else {}) | {SLEEP: DORMANT}
 
 
-def _sleep_reasons(view: View, service: Service) -> set[str]:
+def _sleep_conditions(view: View, service: Service) -> list[DeploymentCondition]:
     namespace, selector = service.metadata.namespace, service.spec.selector.items()
     deployments = view.list(Deployment, namespace) if view.count(APPLICATION_KIND, namespace) else ()
-    own = (each for each in deployments if selector <= each.spec.template.metadata.labels.items())
-    return {sleep_reason(each) for each in own if each.spec.replicas} - {"", CANNOT_SLEEP}
+    own = (
+        each for each in deployments if each.spec.replicas and selector <= each.spec.template.metadata.labels.items()
+    )
+    return [each for each in map(sleep_condition, own) if each and each.reason != CANNOT_SLEEP]
 
 
 def _replacement_marks(
-    view: View, service: Service, slices: Sequence[EndpointSlice], desired: Sequence[Endpoint], now: dt.datetime
+    view: View, service: Service, slices: Sequence[EndpointSlice], now: dt.datetime, since: str = ""
 ) -> dict[str, str]:
-    if any(each.is_ready for each in desired):
-        return {}
     stored = {key: text for part in slices for key, text in part.metadata.annotations.items() if key in HOLD_MARKS}
-    since = stored.get(HELD_SINCE) or _hold_start(view, service, slices, now)
+    since = since or stored.get(HELD_SINCE) or _hold_start(view, service, slices, now)
     if abs(_seconds_since(since, now)) >= HOLD_SECONDS_MAX or not expects_pod(view, service):
         return {}
     before = stored.get(SITES_HELD) if HELD_SINCE in stored else _NO_DEADLINE

@@ -14,11 +14,11 @@
 
 config=$1 data=$2
 export RUN=$3 ADDRESS=${ADDRESS:-0.0.0.0}
-look_seconds=${LOOK_SECONDS:-0.1} quiet_seconds=${QUIET_SECONDS:-0.5}
+look_seconds=${LOOK_SECONDS:-0.1} quiet_seconds=${QUIET_SECONDS:-1}
 rest_seconds=${REST_SECONDS:-1}  # between the reloads of a burst
 burst_seconds=${BURST_SECONDS:-1}
 looks_until_retry=50
-looks_until_update=${LOOKS_UNTIL_UPDATE:-120}
+looks_until_update=${LOOKS_UNTIL_UPDATE:-60}
 old_processes_max=${OLD_PROCESSES_MAX:-100}
 export DRAIN_SECONDS=${DRAIN_SECONDS:-30}  # without signals: how long an old process may finish its connections
 overdue_seconds=${OVERDUE_SECONDS:-30}  # after that
