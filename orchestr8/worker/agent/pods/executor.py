@@ -25,6 +25,7 @@ from orchestr8.worker.agent.host.volumes.base import VolumeFailed, VolumePending
 from orchestr8.worker.agent.outbox import RecordPodEvent, pod_event_recorder
 from orchestr8.worker.agent.pods import backoff, decision
 from orchestr8.worker.agent.pods.addresses import from_label, to_label
+from orchestr8.worker.agent.pods.container_spec import is_proxy
 from orchestr8.worker.agent.pods.container_steps import ContainerSteps
 from orchestr8.worker.agent.pods.create_step import CreateStep, ImageStep, ShowProgress
 from orchestr8.worker.agent.pods.node_resources import NodeResources
@@ -157,6 +158,8 @@ class PodSteps:
         try:
             ips = self._addresses(pod)
             paths |= await self._node.volumes.prepare(pod)
+            if any(is_proxy(pod, each) for each in pod.spec.containers):
+                await self._context.host.wake_proxy(self._uid)
             hosts = hosts_file(pod, ips, await host.hosts_file() if pod.spec.host_network else "")
             paths[HOSTS] = await host.write_pod_file(self._uid, "hosts", hosts)
             resolver = resolv_conf(pod, await host.resolv_conf(), ClusterDns(dns.ADDRESS, OWN_DOMAIN))

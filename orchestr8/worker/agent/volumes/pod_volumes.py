@@ -24,7 +24,6 @@ from orchestr8.worker.agent.host.volumes.base import DEVICE, FsGroupOwnership, V
 from orchestr8.worker.agent.outbox import Outbox
 from orchestr8.worker.agent.plugins.csi.mounts import CsiMount
 from orchestr8.worker.agent.plugins.manager import PluginManager
-from orchestr8.worker.agent.pods.container_spec import is_proxy
 from orchestr8.worker.agent.volumes import plan
 from orchestr8.worker.agent.volumes.content import checked_relative_path, fs_group, is_generated
 from orchestr8.worker.runtime.base import Mount, Runtime, Sandbox
@@ -193,8 +192,6 @@ class PodVolumes:
                 await self._plugins.start_for_host_path(need.path)
             if not isinstance(need, CsiMount):
                 paths[need.name] = await self._set_up_volume(pod, self._follow_link(_as_device(pod, need)))
-        if any(is_proxy(pod, each) for each in pod.spec.containers):
-            await self._host.wake_proxy(pod.metadata.uid)
         await links.add(pod.metadata.uid, plan.volume_links(pod, needs, paths, self._assignments()))
         # These come last, so that a running pod's tokens are renewed while a driver is down.
         if mounts := [need for need in needs if isinstance(need, CsiMount)]:
