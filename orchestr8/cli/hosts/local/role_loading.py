@@ -14,8 +14,8 @@ from types import ModuleType
 def loading_role() -> Iterator[None]:
     """Import a daemon's modules with the garbage collector disabled and systemd's start timeout extended.
 
-    The modules are never freed. Scanning them even once takes a tenth of the startup time, and would free only a
-    megabyte. On a slow host, the imports alone can exceed the timeout.
+    The modules are never freed, and scanning them repeatedly takes a tenth of the startup time. One collection at the
+    end frees the megabyte of cycles that importing leaves. On a slow host, the imports alone can exceed the timeout.
     """
     gc.disable()
     try:
@@ -26,6 +26,7 @@ def loading_role() -> Iterator[None]:
             with _deferring("wsproto"), _deferring("jsonpatch"):  # only exec and JSON patches need them
                 yield
     finally:
+        gc.collect()
         gc.freeze()
         gc.enable()
 
