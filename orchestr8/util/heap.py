@@ -20,7 +20,7 @@ def use_one_arena() -> None:
 
 
 def keep_large_buffers() -> None:
-    """Reuse the buffers of a command that streams data. Mapping each of them anew takes half of its CPU time."""
+    """Reuse the buffers of a command that streams data. Page faults would otherwise take half of its CPU time."""
     if _IS_GLIBC:
         _libc.mallopt(_M_MMAP_THRESHOLD, _KEPT_BYTES)
         _libc.mallopt(_M_TRIM_THRESHOLD, _KEPT_BYTES)

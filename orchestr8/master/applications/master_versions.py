@@ -1,4 +1,4 @@
-"""Refuse a release that a master of the previous version could not carry out."""
+"""Refuse a release that needs a feature which a master of the previous version lacks."""
 
 from __future__ import annotations
 
