@@ -44,6 +44,7 @@ spec:
   template:
     metadata: {{labels: {{app: shop}}}}
     spec:
+      terminationGracePeriodSeconds: 60  # the server may stall for many seconds beside other tests
       containers:
         - name: shop
           image: localhost/orchestr8-example:1

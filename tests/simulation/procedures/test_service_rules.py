@@ -13,6 +13,7 @@ from orchestr8.api.network.service import SERVICE_NAME, EndpointSlice
 from orchestr8.master.nodes.service_rules import MASTER_RULES
 from orchestr8.rpc.connection import RpcConnection
 from orchestr8.rpc.methods.workers import RULES_LOADED
+from orchestr8.util.listening_sockets import ListeningSocket
 from orchestr8.worker.agent.pods import termination
 from tests.simulation.cluster.checks import live_sandboxes
 from tests.simulation.procedures.harness import simulated_cluster
@@ -82,6 +83,22 @@ async def test_idle_pod_stops_early_if_its_successor_waits(tmp_path, autojump_cl
         assert (pod.metadata.uid not in {each.pod_uid for each in await live_sandboxes(own)}) == is_early
         await trio.sleep(1.5)
         assert pod.metadata.uid not in {each.pod_uid for each in await live_sandboxes(own)}
+
+
+@pytest.mark.parametrize(("stall_seconds", "expected"), [(12, 12), (math.inf, 15)])
+async def test_deleted_pod_runs_until_its_server_has_accepted_every_connection(
+    tmp_path, autojump_clock, stall_seconds, expected
+):
+    async with simulated_cluster(tmp_path) as cluster:
+        await cluster.run(deploy(cluster, "v1", "--port 80"))
+        (pod,) = cluster.pods("shop-")
+        own = cluster.world.workers[pod.spec.node_name]
+        await cluster.run(f"delete pod {pod.metadata.name} --wait=false")
+        started = trio.current_time()
+        own.host.sockets = lambda _: {ListeningSocket(80, has_backlog=trio.current_time() < started + stall_seconds)}
+        while pod.metadata.uid in {each.pod_uid for each in await live_sandboxes(own)}:  # noqa: ASYNC110
+            await trio.sleep(0.05)
+        assert trio.current_time() - started == pytest.approx(expected, abs=0.5)
 
 
 @pytest.mark.parametrize("command", ["deploy", "move"])

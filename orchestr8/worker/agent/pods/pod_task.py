@@ -88,6 +88,7 @@ class PodTask:
             lambda: context.assignments().slices(),
             self._wait_until_unused,
             self._is_idle,
+            self._has_backlog,
             self._woken.set,
         )
         if sandbox is not None:
@@ -315,8 +316,16 @@ class PodTask:
         return False
 
     async def _is_idle(self) -> bool:
-        pid = next((each.pid for each in self._observed.running() if each.pid), None)
-        return pid is not None and await self._context.host.is_idle_server(pid)
+        return (pid := self._any_pid()) is not None and await self._context.host.is_idle_server(pid)
+
+    async def _has_backlog(self) -> bool:
+        if self.pod.spec.host_network or (pid := self._any_pid()) is None:  # the host's sockets are not the pod's
+            return False
+        sockets = await self._context.host.listening_sockets(pid)
+        return any(each.has_backlog and not each.is_loopback for each in sockets)
+
+    def _any_pid(self) -> int | None:
+        return next((each.pid for each in self._observed.running() if each.pid), None)
 
     async def _run_step(self, step: decision.PodStep) -> None:
         task = f"the pod step {type(step).__name__}"

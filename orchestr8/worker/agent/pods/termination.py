@@ -6,7 +6,8 @@ A deleted pod that is a Service endpoint keeps serving briefly, as part of its g
 closes its port immediately would refuse connections that nodes are still sending to it. The nodes confirm their rules
 (confirmations.py), but a minimum delay remains for clients that confirm nothing: open requests, proxies that connect to
 pods directly, and clients of headless Services. If no other pod can take over before this one stops, those clients have
-nowhere to go, so the delay lasts only while connections are open.
+nowhere to go, so the delay lasts only while connections are open. Finally, the pod keeps serving until its server has
+accepted every connection. An overloaded server does not know about the others, and its exit would reset them.
 
 Source: Kubernetes, "Pod Lifecycle" and the PodSpec reference.
 """
@@ -24,6 +25,7 @@ from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 
 SECONDS_MAX = 2.0  # the minimum delay, unless the grace period is short
+_BACKLOG_SECONDS_MAX = 30.0  # half of the time for which the proxies hold the new requests
 POLL_SECONDS = 0.05  # interval between checks of the EndpointSlices
 DEADLINE_REASON = "DeadlineExceeded"
 DEADLINE_MESSAGE = "Pod was active on the node longer than the specified deadline"
@@ -37,6 +39,11 @@ def serves_at_most_until(now: float, grace_seconds: float) -> float:
 def awaits_nodes_until(now: float, grace_seconds: float) -> float:
     """Return the latest time until which a pod that is deleted now waits for the other nodes' confirmations."""
     return now + min(CONFIRM_SECONDS_MAX, grace_seconds / 2)
+
+
+def awaits_backlog_until(now: float, grace_seconds: float) -> float:
+    """Return the latest time until which a pod that is deleted now may accept the connections that wait for it."""
+    return now + min(_BACKLOG_SECONDS_MAX, grace_seconds / 2)
 
 
 def serves_until(latest: float, pod_uid: str, slices: Iterable[EndpointSlice], now: float) -> float:

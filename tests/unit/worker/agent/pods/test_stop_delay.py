@@ -14,7 +14,7 @@ from orchestr8.worker.agent.pods.stop_delay import StopDelay
 async def test_pod_serves_until_the_nodes_confirm(autojump_clock, monkeypatch, nursery):
     """A pod task spins if it plans to restart a container, but the step then finds that the pod no longer serves."""
     monkeypatch.setattr(termination, "serves_until", lambda latest, *_: latest)
-    delay = StopDelay("uid", list, partial(trio.sleep, 5.5), AsyncMock(), Mock())
+    delay = StopDelay("uid", list, partial(trio.sleep, 5.5), AsyncMock(), AsyncMock(return_value=False), Mock())
     delay.record_deletion(trio.current_time(), 30, is_first=True)
     for second in range(8):
         now = trio.current_time()
