@@ -9,7 +9,7 @@ from orchestr8.api.network.ingress import Ingress
 from orchestr8.master.ingress.classic import guards
 from orchestr8.store.view import View
 
-PREFIX = "nginx.ingress.kubernetes.io/"
+PREFIX = guards.NGINX_PREFIX
 _UNITS = {"": 1, "k": 2**10, "m": 2**20, "g": 2**30}
 
 
@@ -28,8 +28,8 @@ class AnnotationReader:
         self._keys: dict[str, str] = {}
         for key, text in sorted(ingress.metadata.annotations.items()):
             name = key.removeprefix(PREFIX) if key.startswith(PREFIX) else guards.nginx_equivalent(key)
-            if not name and guards.is_for_a_controller(key):
-                name = key
+            if not name and (guards.is_for_a_controller(key) or guards.is_unknown_restriction(key, text)):
+                name = key if "/" in key else f"/{key}"  # a key without a prefix is not a short name
             if name in self.unread and self.unread[name].strip() != text.strip():
                 self.close(name, f"{key} has a different value")
             elif name:

@@ -44,6 +44,21 @@ CLOSED = [
     {"ingress.pomerium.io/allowed_users": '["ann"]'},
     {"alb.ingress.kubernetes.io/auth-type": "oidc"},
     {"alb.ingress.kubernetes.io/scheme": "internal"},
+    {"appgw.ingress.kubernetes.io/use-private-ip": "true"},
+    {"appgw.ingress.kubernetes.io/waf-policy-for-path": "/subscriptions/1"},
+    {"octavia.ingress.kubernetes.io/internal": "true"},
+    {"k8s.apisix.apache.org/plugin-config-name": "key"},
+    {"zalando.org/skipper-filter": 'basicAuth("/users")'},
+    {"virtual-server.f5.com/allow-source-range": "192.0.2.0/24"},
+    {"kubernetes.io/elb.acl-id": "offices"},
+    {"example.com/auth": "oidc"},
+    {"example.com/auth-url": "http://sso"},
+    {"example.com/whitelist-source-range": "192.0.2.1"},
+    {"example.com/ipAllowList": "192.0.2.1"},
+    {"example.com/forwardauth": "http://sso"},
+    {"example.com/allowed-ips": "192.0.2.1"},
+    {"example.com/configuration-snippet": "deny all;"},
+    {"auth-type": "basic"},
     {SNIPPET: "allow 192.0.2.1; deny all;"},
     {SNIPPET: 'add_header a "#"; deny all;'},
     {SNIPPET: "add_header a it's; deny all; add_header b it's;"},
@@ -97,9 +112,40 @@ def test_each_annotation_is_enforced_closes_the_route_or_is_reported_as_ignored(
         assert case not in OPEN or f"shop/n{number}" in ignored
 
 
-def test_unrelated_annotations_are_left_alone(asking):
-    unrelated = {"example.com/auth": "oidc", "cert-manager.io/issuer": "ca", "kubernetes.io/tls-acme": "true"}
-    assert asking(ingress("web", ("h.com", "Prefix", "/", "a:80"), annotations=unrelated))().status == 200
+def test_unrelated_annotations_are_left_alone(serve):
+    unrelated = {
+        "cert-manager.io/issuer": "ca",
+        "acme.cert-manager.io/http01-edit-in-place": "true",
+        "kubernetes.io/tls-acme": "true",
+        "external-dns.alpha.kubernetes.io/access": "private",
+        "helm.sh/resource-policy": "keep",
+        "checksum/auth-secret": "3f9a",
+        "link.argocd.argoproj.io/sso": "https://sso.example.org",
+        "notifications.argoproj.io/subscribe.on-deployed.auth": "ops",
+        "gethomepage.dev/widget.password": "{{PASSWORD}}",
+        "example.com/author": "ann",
+        "example.com/auth-owner": "ann",
+        "example.com/auth": "disabled",
+        "example.com/plugins": "search",
+        "example.com/policy": "gold",
+        "example.com/code-snippet": "curl h.com",
+        "example.com/access-control-allow-origin": "*",
+    }
+    balanced = {"service.beta.kubernetes.io/load-balancer-source-ranges": "192.0.2.0/24"}
+    site = ingress("web", ("h.com", "Prefix", "/", "a:80"), annotations=unrelated)
+    view = view_of(settings(), site, {**A, "metadata": {**A["metadata"], "annotations": balanced}})
+    assert serve(view).ask(HTTP, "h.com").status == 200
+    assert not reported(view) and not routing.ingress_routes(view).ignored
+
+
+@pytest.mark.parametrize(
+    ("name", "fix"),
+    [("allow-list", "allowlist-source-range"), ("sso", "allowlist-source-range, auth-secret or auth-url")],
+)
+def test_restriction_of_an_unknown_controller_is_reported_with_its_replacement(name, fix):
+    site = ingress("web", ("h.com", "Prefix", "/", "a:80"), annotations={f"example.com/{name}": "192.0.2.1"})
+    cause = reported(view_of(settings(), site, A))["ingress shop/web"]
+    assert f"annotation example.com/{name} cannot be enforced" in cause and NGINX + fix in cause
 
 
 @pytest.mark.parametrize(("namespace", "status"), [("shop", 503), ("other", 200)])
