@@ -27,6 +27,7 @@ BACKUP, RESTORE, MOVE, RELEASE = "Backup", "Restore", "Move", "Release"
 WATCH = "Watch"  # follows a Release, and has its parameters
 DATABASE_UPGRADE, NODE_RESTORE = "DatabaseUpgrade", "NodeRestore"
 REWIND, REWIND_POINT_PREFIX = "Rewind", "rewind-"
+POINT_PREFIX = "auto-"  # of the restore point of a release or an import
 PREVIOUS, REVISION_PREFIX, BACKUP_PREFIX = "previous", "revision/", "backup/"  # moments of a rewind
 RESULT, NOTE, WARNING, BUILD_LOG, POD_LOG = "result", "note", "warning", "build", "log"  # kinds of output lines
 WORK_FAILED, TIMED_OUT, BAD_OPTION = "WorkFailed", "TimedOut", "BadOption"  # reasons of failures that have a hint
@@ -46,7 +47,7 @@ class _Parameters(msgspec.Struct, frozen=True, rename="camel", forbid_unknown_fi
 
 
 class RestoreParameters(_Parameters, frozen=True):
-    """``source`` is "latest", or the ID of a backup or trash entry. ``source_claim`` is NAMESPACE/CLAIM.
+    """``source`` is "latest", or the ID of a backup, restore point or trash entry. ``source_claim`` is NAMESPACE/CLAIM.
 
     With ``at``, "latest" is the data as of that time. With ``lost_host``, the volume must still be on that host, which
     counts as lost even if it returns meanwhile.

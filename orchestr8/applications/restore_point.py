@@ -12,7 +12,10 @@ from orchestr8.applications.update import writable_volumes
 
 
 class PlannedRestorePoint(msgspec.Struct, frozen=True):
-    """The point belongs to the running ``workload``. ``new_image`` is the one that migrates the data."""
+    """The point belongs to ``workload``, which is running unless the release is the first.
+
+    ``new_image`` is the one that migrates the data.
+    """
 
     workload: ObjectKey
     new_image: str
@@ -26,11 +29,12 @@ def written_claims(workload: Document) -> list[str]:
 
 
 def choose_restore_point(
-    plan: ReleasePlan, restarted: Collection[ObjectKey], *, runs_command: bool
+    plan: ReleasePlan, restarted: Collection[ObjectKey], *, runs_command: bool, is_moving: bool
 ) -> PlannedRestorePoint | None:
+    """A first release may migrate existing data too. If it ``is_moving`` from Docker, that keeps the original."""
     jobs = {key for key in restarted if key[0] == "Job"}
     running = [key for key in plan.live if key[0] in ("Deployment", "DaemonSet")]
-    if not (jobs or runs_command) or not running:
+    if not (jobs or runs_command) or (is_moving and not running):
         return None
 
     def new_images(workload: PlannedWorkload) -> list[str]:
@@ -43,4 +47,4 @@ def choose_restore_point(
 
     ranked = sorted(plan.workloads, key=rank, reverse=True)
     image = next((image for each in ranked for image in new_images(each)), "")
-    return PlannedRestorePoint(ranked[0].key if ranked[0].key in running else running[0], image)
+    return PlannedRestorePoint(running[0] if running and ranked[0].key not in running else ranked[0].key, image)

@@ -102,7 +102,9 @@ async def prepare_release(session: ReleaseSession) -> tuple[ReleaseRecord, Relea
         created=[key for key in checked.results if checked.action(key) in ("create", "recreate")],
         restarted=restarted,
         restored=checked.restored,
-        restore_point=choose_restore_point(plan, restarted, runs_command=runs_command),
+        restore_point=choose_restore_point(
+            plan, restarted, runs_command=runs_command, is_moving=bool(request.up and request.up.docker_host)
+        ),
         changes_pods=bool(restarted),
         runs_command=runs_command,
         stops_pods=stops_pods,

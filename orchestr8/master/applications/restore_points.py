@@ -11,7 +11,7 @@ from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.volume import DIRECTORY_CREATED, PersistentVolume, is_locally_provisioned
 from orchestr8.api.workloads.daemon_set import DaemonSet
 from orchestr8.api.workloads.replicas import Deployment
-from orchestr8.applications.boundary import Ref, outline_of
+from orchestr8.applications.boundary import APPLICATION, Ref, Scope, outline_of
 from orchestr8.applications.plan import ReleasePlan
 from orchestr8.applications.restore_point import PlannedRestorePoint, written_claims
 from orchestr8.master.applications.pods import find_workload
@@ -22,8 +22,8 @@ from orchestr8.master.operations.requested import OperationFailed
 from orchestr8.master.operations.route import operation_spec, start_child
 from orchestr8.master.state.application_members import ApplicationMembers
 from orchestr8.master.state.boundaries import boundaries_in
-from orchestr8.master.storage.restore_points.automatic import report_failures, take_restore_point
-from orchestr8.master.storage.restore_points.claims import describe_failures, snapshot_claims
+from orchestr8.master.storage.restore_points.automatic import report_failures, take_first_point, take_restore_point
+from orchestr8.master.storage.restore_points.claims import Failures, describe_failures, snapshot_claims
 from orchestr8.master.volume_rules.backup_target import read_target
 
 
@@ -66,9 +66,10 @@ async def back_up_claims(session: ReleaseSession, plan: ReleasePlan) -> None:
 
 
 async def take_snapshots(session: ReleaseSession, plan: ReleasePlan, point: PlannedRestorePoint) -> bool:
-    """Return whether the application has volumes with snapshots. Raises OperationFailed."""
+    """Return whether a running workload got a restore point. Raises OperationFailed."""
     running = find_workload(session.view, session.namespace, point.workload)
     if not isinstance(running, Deployment | DaemonSet):
+        await _snapshot_existing_data(session, plan)
         return False
     session.run.progress.step("taking a snapshot")
     failures = await take_restore_point(session.deps, running, point.new_image, more_claims=_own_claims(session, plan))
@@ -76,14 +77,24 @@ async def take_snapshots(session: ReleaseSession, plan: ReleasePlan, point: Plan
         return False
     written = _written_claims(session, plan)
     if own := {name: why for name, why in failures.items() if name in written and _with_data(session, name)}:
-        raise _not_migrated(
-            session,
-            describe_failures(own),
-            f"make room in the volume or bring its node back, and try again: see `orchestr8 why pvc/{quote(min(own))} "
-            f"-n {session.namespace}`",
-        )
+        raise _snapshot_failed(session, own)
     session.warn(*await report_failures(session.deps, running, failures))
     return True
+
+
+async def _snapshot_existing_data(session: ReleaseSession, plan: ReleasePlan) -> None:
+    """Save the data that a first release finds. It has no version to roll back to, so each claim is restored alone."""
+    names = [name for name in _written_claims(session, plan) if _with_data(session, name)]
+    claims, _ = snapshot_claims(session.view, session.namespace, names)
+    if not claims:
+        return
+    session.run.progress.step("taking a snapshot")
+    point, failures = await take_first_point(session.deps, Scope(APPLICATION, session.name), claims)
+    if failures:
+        raise _snapshot_failed(session, failures)
+    for name in (each.claim.metadata.name for each in claims):
+        restore = f"orchestr8 volume restore {quote(name)} -n {session.namespace} --from {quote(point)}"
+        session.run.print(NOTE, f"Claim {name} already has data, so a snapshot was taken. To return to it: {restore}")
 
 
 def _own_claims(session: ReleaseSession, plan: ReleasePlan) -> set[str]:
@@ -120,6 +131,15 @@ def _opt_out(session: ReleaseSession, claim: str) -> str:
     return (
         "If its data needs no backups at all: "
         f"orchestr8 annotate pvc/{quote(claim)} -n {session.namespace} {ENABLED}=false"
+    )
+
+
+def _snapshot_failed(session: ReleaseSession, failures: Failures) -> OperationFailed:
+    return _not_migrated(
+        session,
+        describe_failures(failures),
+        f"make room in the volume or bring its node back, and try again: see `orchestr8 why pvc/{quote(min(failures))} "
+        f"-n {session.namespace}`",
     )
 
 

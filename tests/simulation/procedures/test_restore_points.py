@@ -7,6 +7,7 @@ import re
 
 import pytest
 
+from orchestr8.applications.databases.engines import ENGINES
 from orchestr8.worker.agent.host.volumes.base import VolumeFailed
 from tests.simulation.procedures import storage
 from tests.simulation.procedures.harness import simulated_cluster
@@ -126,6 +127,56 @@ async def test_a_failed_backup_stops_a_migration_unless_the_claim_is_excluded(tm
         await cluster.run(re.search(r"annotate \S+ -n default \S+=false", report)[0])
         await cluster.run(line)
         assert cluster.storage.read("shop-data") == ["migrated"] * 2
+
+
+async def test_a_first_release_saves_an_existing_volume(tmp_path, autojump_clock, full):
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        assert "To return" not in await said(cluster, container(cluster, 1))
+        with pytest.raises(ValueError, match="not enough values"):
+            cluster.storage.last_restore_point("shop-data")
+        await cluster.run("delete deploy/shop")
+        await cluster.wait_for("the pod has ended", lambda: not cluster.pods("shop-"))
+
+        full.add(volume_of(cluster, "shop-data"))
+        assert REFUSAL in await cluster.fail(container(cluster, 2))
+        full.clear()
+        output = await said(cluster, container(cluster, 2))
+        assert cluster.storage.last_restore_point("shop-data") == ["migrated"] != cluster.storage.read("shop-data")
+        await cluster.run(f"{restore_command(output)} --yes")
+        assert cluster.storage.read("shop-data") == ["migrated"]
+
+
+async def test_a_failed_first_job_can_be_undone(tmp_path, autojump_clock):
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        await cluster.run(container(cluster, 1, "wiki"))
+        await cluster.run("delete deploy/wiki")
+        web = {"image": cluster.push("registry.test/shop:1")}
+        migrate = web | {"command": ["sh", "-c", f"{MIGRATE}; exit 1"], "volumes": ["wiki-data:/data"]}
+        waits = {"depends_on": {"migrate": {"condition": "service_completed_successfully"}}}
+        line = deploy(tmp_path, {"migrate": migrate, "web": web | waits}, volumes={"wiki-data": {"external": True}})
+        output = " ".join((await cluster.attempt(line)).output.split())
+        assert cluster.storage.read("wiki-data")[1:]
+        await cluster.run(f"{restore_command(output)} --yes")
+        assert cluster.storage.read("wiki-data") == ["migrated"]
+
+
+async def test_a_first_release_saves_an_existing_database(tmp_path, autojump_clock, monkeypatch):
+    monkeypatch.setitem(ENGINES, "postgres", ENGINES["postgres"]._replace(probe=("true",)))
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        line = f"deploy --image {cluster.push('registry.test/shop:1')} --release-command true --database"
+        await cluster.run("database create postgres plain --version 17 --storage-class local")
+        assert REFUSAL in await cluster.fail(f"{line} plain")
+
+        await cluster.run("database create postgres db --version 17 --storage-class disk")
+        before = cluster.storage.read("db-postgres17")
+        output = await said(cluster, f"{line} db --name wiki")
+        assert cluster.storage.last_restore_point("db-postgres17") == before
+        assert "from restore point auto-" in await said(cluster, f"{restore_command(output)} --yes")
+        assert "has no restore point" in await cluster.fail("volume restore db-postgres17 --from auto-0 --yes", 3)
+
+
+def restore_command(output):
+    return re.search(r"volume restore \S+ -n default --from auto-\S+", output)[0]
 
 
 async def said(cluster, line):

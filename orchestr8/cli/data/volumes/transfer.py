@@ -11,6 +11,7 @@ from urllib.parse import urlencode
 
 import click
 
+from orchestr8.api.operation import POINT_PREFIX
 from orchestr8.cli.data.volumes.backups import note_left_out, warn_of_damage
 from orchestr8.cli.data.volumes.common import CLAIM_ARGUMENT, claim_path, note_new_class
 from orchestr8.cli.data.volumes.restarted_pods import timeout_option, waiting_for_pods
@@ -45,7 +46,10 @@ Examples:
 @CLAIM_ARGUMENT
 @click.argument("file", metavar="[FILE]", required=False, type=click.Path(path_type=Path, exists=True, dir_okay=False))
 @click.option(
-    "--from", "source", metavar="SOURCE", help="`latest`, the ID of a backup or trash entry, or NAMESPACE/CLAIM[:ID]."
+    "--from",
+    "source",
+    metavar="SOURCE",
+    help="`latest`, the ID of a backup, restore point or trash entry, or NAMESPACE/CLAIM[:ID].",
 )
 @click.option("--to", "node", default="", metavar="NODE", help="Node to restore on; default: its own, if it is ready.")
 @same_instant_option
@@ -72,7 +76,7 @@ def restore(
     """
     if (file is None) == (not source):
         raise click.UsageError("give either FILE or --from, for example `--from latest`")
-    if same_instant and (not source or node or "/" in source or source.startswith("trash-")):
+    if same_instant and (not source or node or "/" in source or source.startswith(("trash-", POINT_PREFIX))):
         raise click.UsageError(
             "--same-instant needs --from with one of the claim's own backups, and excludes --to. For a lost node, use "
             "`orchestr8 node restore NODE --same-instant`"
@@ -96,6 +100,7 @@ def restore(
         _restore_application(cluster, claim, plan, yes=yes, wait_seconds=wait_seconds)
         return
     kind = "trash entry" if plan["source"].startswith("trash-") else "backup"
+    kind = "restore point" if plan["source"].startswith(POINT_PREFIX) else kind
     described = f"{kind} {plan['source']} of {dt.datetime.fromisoformat(plan['at']).astimezone(dt.UTC):%F %R} UTC"
     if plan.get("sizeBytes") is not None:
         described += f", {format_size(plan['sizeBytes'])}"

@@ -106,15 +106,15 @@ class ClaimVersions(NamedTuple):
 
     def needs_target(self, moment: DataMoment) -> bool:
         """Return whether the backup target may have better data than the nodes."""
-        if moment.is_undo or self._named(moment) is not None:
+        if moment.is_undo or self.at_point(moment.point) is not None:
             return False
         return moment.may_be_of_backup or bool(postgres_version_of(self.claim)) or self._recent(moment.at) is None
 
     def choose(self, moment: DataMoment) -> EarlierClaimData | None:
         """Raises Conflict for a time in a gap of the archive, and for an undo whose snapshot is gone."""
         at = moment.at
-        if (named := self._named(moment)) is not None:
-            return self._data(named)
+        if (named := self.at_point(moment.point)) is not None:
+            return named
         if moment.is_undo:  # a volume without snapshots has gone to the trash whole
             if any(each.snapshot and each.at < at for each in self.stored):
                 raise Conflict(
@@ -128,6 +128,9 @@ class ClaimVersions(NamedTuple):
         found = [self._data(each) for each in self.stored if each.snapshot and each.at <= at]
         found += (EarlierClaimData.of_backup(each) for each in self._backups() if each.at < at)
         return max(found, key=lambda each: each.at, default=self.first_trashed_after(at))
+
+    def at_point(self, point: str) -> EarlierClaimData | None:
+        return next((self._data(each) for each in self.stored if each.snapshot and each.snapshot.id == point), None)
 
     def span_of(self, data: EarlierClaimData, at: dt.datetime, now: dt.datetime) -> DataSpan:
         """Return for how long the claim is known to have kept the data that was chosen for a time.
@@ -162,9 +165,6 @@ class ClaimVersions(NamedTuple):
     def _backups(self) -> list[RecoveryPoint]:
         points = self.target.points() if self.target is not None else ()
         return [each for each in points if each.claim == self.claim and not each.backup.corrupt]
-
-    def _named(self, moment: DataMoment) -> StoredVersion | None:
-        return next((each for each in self.stored if each.snapshot and each.snapshot.id == moment.point), None)
 
     def _recent(self, at: dt.datetime) -> StoredVersion | None:
         """A change after a periodic snapshot would have caused another one."""

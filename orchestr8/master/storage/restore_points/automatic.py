@@ -14,6 +14,7 @@ import trio
 from orchestr8.api.encoding import codec
 from orchestr8.api.meta import Object
 from orchestr8.api.well_known import BEFORE_MIGRATION
+from orchestr8.applications.boundary import Scope
 from orchestr8.master.apiserver.deadline import extend_deadline
 from orchestr8.master.apiserver.deps import FeatureDeps
 from orchestr8.master.state.boundaries import boundaries_in
@@ -31,7 +32,7 @@ from orchestr8.master.storage.restore_points.claims import (
     snapshot_claims,
 )
 from orchestr8.master.volume_rules.data_rollback import unfinished_rollback
-from orchestr8.rpc.methods.volumes import SnapshotInfo
+from orchestr8.rpc.methods.volumes import SCOPE, SnapshotInfo
 from orchestr8.store.plan import PlannedEvent
 
 _LIST_SECONDS = 5.0
@@ -81,9 +82,7 @@ async def take_restore_point(
     claims, _ = snapshot_claims(view, namespace, {*claims_of_point(view, namespace, scope), *more_claims})
     if not claims:
         return None
-    # During a rollback the data does not match the images, and a snapshot of it would mislead a later rollback.
-    available = [each for each in claims if unfinished_rollback(each.volume) is None]
-    failures = {each.claim.metadata.name: "it is being rolled back" for each in claims if each not in available}
+    available, failures = _without_rollbacks(claims)
     with extend_deadline(RECONNECT_SECONDS + _LIST_SECONDS + 2 * _CREATE_SECONDS):
         existing, unreachable = await _list_once_connected(deps, available)
         failures |= unreachable
@@ -95,6 +94,20 @@ async def take_restore_point(
             note |= {_UPCOMING: " ".join(upcoming)[:_UPCOMING_CHARS]} if upcoming else {}
             failures |= (await create_snapshots(deps, reachable, note, _CREATE_SECONDS))[1]
     return failures
+
+
+async def take_first_point(deps: FeatureDeps, scope: Scope, claims: Sequence[BoundClaim]) -> tuple[str, Failures]:
+    """Snapshot the claims of a scope that has no workload yet. Return the ID of the snapshots, and the failures."""
+    available, failures = _without_rollbacks(claims)
+    note = {SCOPE: str(scope), "time": deps.clock.now().isoformat()}
+    point, more_failures = await create_snapshots(deps, available, note, _CREATE_SECONDS)
+    return point, failures | more_failures
+
+
+def _without_rollbacks(claims: Sequence[BoundClaim]) -> tuple[list[BoundClaim], Failures]:
+    """During a rollback the data does not match the images, and a snapshot of it would mislead a later rollback."""
+    available = [each for each in claims if unfinished_rollback(each.volume) is None]
+    return available, {each.claim.metadata.name: "it is being rolled back" for each in claims if each not in available}
 
 
 async def report_failures(deps: FeatureDeps, old: notes.Workload, failures: Failures) -> list[str]:

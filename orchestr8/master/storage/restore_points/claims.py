@@ -7,7 +7,7 @@ from contextlib import suppress
 
 import trio
 
-from orchestr8.api.operation import CLAIM
+from orchestr8.api.operation import CLAIM, POINT_PREFIX
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.layout import BTRFS, layout_of
 from orchestr8.api.storage.volume import PersistentVolume
@@ -132,7 +132,7 @@ async def create_snapshots(
     Separate snapshots are better than none, so they replace those that cannot be taken at one instant, and an event
     says so. Each of the two attempts may take ``seconds``.
     """
-    snapshot = point_id or f"auto-{deps.clock.now():%Y%m%d-%H%M%S}-{deps.names.suffix()}"
+    snapshot = point_id or f"{POINT_PREFIX}{deps.clock.now():%Y%m%d-%H%M%S}-{deps.names.suffix()}"
 
     def request(volume: str) -> SnapshotRequest:
         return SnapshotRequest(volume=volume, id=snapshot, automatic=True, note=note)

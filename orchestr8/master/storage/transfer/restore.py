@@ -11,7 +11,7 @@ import trio
 from orchestr8.api.access.rules import Attributes
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.meta import with_metadata
-from orchestr8.api.operation import MOVE, RestoreParameters
+from orchestr8.api.operation import MOVE, POINT_PREFIX, RestoreParameters
 from orchestr8.api.storage import growth
 from orchestr8.api.storage import volume as storage
 from orchestr8.api.storage.backup_policy import COMMAND
@@ -123,7 +123,7 @@ class ClaimRestore:
         """Restore from the target or the trash, or resume that."""
         deps = self._deps
         if not params.source:
-            raise BadRequest(f'source: give "{LATEST}", the ID of a backup, or the ID of a trash entry')
+            raise BadRequest(f'source: give "{LATEST}", or the ID of a backup, restore point or trash entry')
         self._check_origin(params)
         if run.is_committed:
             state = run.state(ReplacementState)
@@ -163,7 +163,7 @@ class ClaimRestore:
         volume = self._volume()
         if params.lost_host not in ("", storage.node_of(volume)):
             raise Conflict(f"the volume is no longer on {params.lost_host}, so it keeps its present data")
-        if params.at is None:
+        if params.at is None and not params.source.startswith(POINT_PREFIX):
             self._repository(params)  # raises if there is no target, which is the more basic problem
         to = self._destination(volume, params.node if self._is_admin else "", needs_restic=True)
         if params.node not in ("", to.node.metadata.name) and to.layout.export is None:
@@ -186,6 +186,8 @@ class ClaimRestore:
         if params.at is not None:
             data = await self._choose_at(namespace, name, params.at)
             return data, describe_choice(data)
+        if params.source.startswith(POINT_PREFIX):
+            return await self._choose_point(namespace, name, params.source), ""
         if reader is None:
             backups = await list_backups(view, deps.sessions, namespace, name, volume)
         else:
@@ -218,6 +220,17 @@ class ClaimRestore:
         if (data := versions.choose(moment)) is None or data.at > at:
             raise NotFound(f"nothing can be restored as of {show_time(at, at)}: {versions.describe_earliest(at)}")
         return data
+
+    async def _choose_point(self, namespace: str, name: str, point: str) -> EarlierClaimData:
+        versions = (await read_versions(self._deps, namespace, [name]))[name]
+        if (data := versions.at_point(point)) is not None:
+            return data
+        if versions.unread:
+            raise Unavailable(f"cannot list the snapshots, so nothing was changed: {versions.unread}")
+        raise NotFound(
+            f'claim {name} has no restore point "{point[:80]}", which may have been deleted to make room. '
+            f"For its backups: orchestr8 volume list-backups {quote(name)} -n {namespace}"
+        )
 
     def _origin(self, params: RestoreParameters) -> tuple[str, str]:
         """Return the namespace and name of the claim whose backups are read."""
