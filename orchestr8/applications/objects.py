@@ -113,6 +113,7 @@ class DeployOptions(
     ``env_secrets`` names Secrets whose keys all become variables. The application also has a Secret of its own:
     ``env_file`` replaces all of its variables, and ``secret_env`` sets some. ``unset_env`` removes variables.
     ``env_file_paths`` are remembered, and ``is_env_file_implied`` means that the client has read those files again.
+    For a Compose project, the paths are those of all its env files and secrets, and only keep them out of later builds.
     ``databases`` maps variables to the databases whose URLs they get.
 
     Each VOLUME of the image gets a volume, except at the ``ephemeral_paths``. None keeps the earlier ones.

@@ -15,10 +15,11 @@ import contextlib
 import hmac
 import json
 import shlex
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 
 import msgspec
 
+from orchestr8.api.application import ApplicationSource
 from orchestr8.api.validation import syntax
 from orchestr8.api.well_known import DEPLOYMENT_REVISION
 from orchestr8.applications.facts import ApplicationFacts
@@ -38,8 +39,9 @@ OWN_SECRET = "orchestr8.io/own-variables"  # on a pod template: the Secret's nam
 VALUES_INFIX = "-env-values-"  # in the name of a Secret with values of `-e`
 PUBLIC_VARIABLES = "orchestr8.io/public-variables"  # on a pod template: the names that an Application's spec has set
 VARIABLES_DIGEST = "orchestr8.io/variables-digest"  # on a pod template: REVISION:DIGEST
-ENV_FILES = "orchestr8.io/env-files"  # on a Deployment: _EnvFiles as JSON
+ENV_FILES = "orchestr8.io/env-files"  # on a Deployment or an Application: _EnvFiles as JSON
 _FORMER_FILES_MAX = 32
+_SECRET_FILES_MAX = 256
 _KEY_DIGITS = 56  # of the random digits; the others are for a name
 _REFERENCES = {
     "secretRef": "Secret",
@@ -52,18 +54,21 @@ _REFERENCES = {
 class _EnvFiles(msgspec.Struct, omit_defaults=True):
     """The absolute paths of the last env files, and a digest of their values, which reveals a later edit.
 
-    The ``former`` files are no longer read, but still hold secrets.
+    The ``former`` files are no longer read, but still hold secrets. So do the ``secrets`` of an Application: the files
+    of all its build secrets and of its project, relative to the deployed directory if they are in it. No undo or
+    rollback changes that list.
     """
 
     paths: tuple[str, ...] = ()
     digest: str = ""
     former: tuple[str, ...] = ()
+    secrets: tuple[str, ...] = ()
 
     def replaced(self, paths: tuple[str, ...], digest: str = "") -> str:
         """Return the annotation for the next env files."""
         former = tuple(each for each in dict.fromkeys((*self.paths, *self.former)) if each not in paths)
-        record = _EnvFiles(paths, digest, former[:_FORMER_FILES_MAX])
-        return msgspec.json.encode(record).decode() if paths or former else ""
+        record = _EnvFiles(paths, digest, former[:_FORMER_FILES_MAX], self.secrets)
+        return msgspec.json.encode(record).decode() if paths or former or self.secrets else ""
 
 
 def remembered_env_files(deployment: Document | None) -> tuple[str, ...]:
@@ -77,8 +82,25 @@ def all_env_files(deployment: Document | None) -> tuple[str, ...]:
     return (*record.paths, *record.former)
 
 
-def env_files_annotation(paths: tuple[str, ...]) -> dict[str, str]:
-    return {ENV_FILES: _EnvFiles().replaced(paths)} if paths else {}
+def remembered_secret_files(application: Document | None, source: ApplicationSource) -> tuple[str, ...]:
+    """Return the secret files of an Application's earlier deployments, the last of which had this ``source``."""
+    return tuple(dict.fromkeys((*secret_files_of(source), *_env_files(application).secrets)))
+
+
+def secret_files_of(source: ApplicationSource) -> list[str]:
+    """Return the files of a source's --build-secret, and of a project's --env-file."""
+    if source.upload is None:
+        return []
+    secrets = (each.partition(",src=")[2] for each in (source.build.secrets if source.build else ()))
+    return [each for each in (*secrets, *(source.compose.env_files if source.compose else ())) if each]
+
+
+def env_files_annotation(application: Document, paths: tuple[str, ...], secrets: Iterable[str]) -> dict[str, str]:
+    """Return an Application's annotation with these env files, or else its present ones, and these secret files."""
+    record = _env_files(application)
+    record.secrets = tuple(dict.fromkeys(secrets))[:_SECRET_FILES_MAX]
+    text = record.replaced(paths or record.paths)
+    return {ENV_FILES: text} if text else {}
 
 
 def keep_env_files(restored: Document, before: Document) -> None:

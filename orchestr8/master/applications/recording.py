@@ -6,7 +6,14 @@ from shlex import quote
 
 from msgspec.structs import replace
 
-from orchestr8.api.application import RELEASING, Application, PendingOptions, ReleaseSummary, SpecOnlyOptions
+from orchestr8.api.application import (
+    RELEASING,
+    Application,
+    ApplicationSource,
+    PendingOptions,
+    ReleaseSummary,
+    SpecOnlyOptions,
+)
 from orchestr8.api.meta import ObjectMeta, with_metadata
 from orchestr8.api.operation import PENDING, Operation
 from orchestr8.applications.edited_fields import WHOLE_SPEC, changed_fields
@@ -14,7 +21,7 @@ from orchestr8.applications.git_release import with_earlier_options, with_earlie
 from orchestr8.applications.origin import is_same_place
 from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.applications.spec import deployed_source, synchronized, with_options
-from orchestr8.applications.variables import env_files_annotation
+from orchestr8.applications.variables import env_files_annotation, remembered_secret_files, secret_files_of
 from orchestr8.errors import Conflict
 from orchestr8.master.access.application_writers import sealed_writer, with_writer
 from orchestr8.master.access.identity import Identity
@@ -134,8 +141,7 @@ def record_step(
         spec = replace(spec, source=deployed_source(options.origin, options.image, project))
     if not seen.workloads:
         kept = conceal_options(view, app, request, uid)
-        annotations = app.obj.metadata.annotations | env_files_annotation(options.env_file_paths)
-        app = Application.of(with_metadata(app.obj, annotations=annotations))
+    app = _with_secret_files(app, request, is_first=not seen.workloads)
     release = ReleaseSummary(operation.name, phase=PENDING, started_at=created, arrival=operation.status.arrival)
     status = replace(app.status, health=RELEASING, message="", current_release=release, held_for="", kept_options=kept)
     status = status if seen.workloads else replace(status, version="")
@@ -154,6 +160,17 @@ def record_step(
     fields = changed_fields(synchronized(app.spec, seen.spec), spec) if seen.workloads else {WHOLE_SPEC}
     changed = with_writer(view, changed, user, fields)
     return TransactionStep((unchanged(app.obj),), (put(changed.obj),))
+
+
+def _with_secret_files(app: Application, request: ReleaseRequest, *, is_first: bool) -> Application:
+    """Record the files that later builds must leave out. Once a container has a Deployment, that has its env files."""
+    paths, stored = request.application.env_file_paths, {"metadata": {"annotations": app.obj.metadata.annotations}}
+    secrets = (
+        *(paths if request.project else secret_files_of(request.source or ApplicationSource())),
+        *remembered_secret_files(stored, app.spec.source),
+    )
+    added = env_files_annotation(stored, paths if is_first and not request.project else (), secrets)
+    return Application.of(with_metadata(app.obj, annotations=app.obj.metadata.annotations | added))
 
 
 def withdraw_step(name: str, operation: Operation, view: View) -> TransactionStep | None:

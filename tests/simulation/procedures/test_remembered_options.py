@@ -9,12 +9,14 @@ from unittest.mock import AsyncMock
 import pytest
 
 from orchestr8.api.well_known import CLONE_OF
+from orchestr8.cli.applications.builds.images import ImageBuild
 from orchestr8.cli.applications.builds.request import BuiltImage
 from orchestr8.errors import BadRequest
 from orchestr8.worker.agent.node.builds.service import BuildService
 from tests.simulation.combinations.images import PORT, dockerfile
 from tests.simulation.combinations.owner import Owner
 from tests.simulation.combinations.scenario import Scenario
+from tests.simulation.procedures import projects
 from tests.simulation.procedures.harness import simulated_cluster
 
 IMAGE = "localhost/built:1"
@@ -64,6 +66,66 @@ async def test_build_options_are_kept_but_read_nothing_outside(tmp_path, autojum
         await cluster.run(deploy)
         last = builds[-1][1]
         assert last.name == "store" and not any((last.secrets, last.args, last.target, last.dockerfile, last.local))
+
+
+@pytest.fixture
+def uploads(monkeypatch):
+    """Record the files that each build would upload, and stop there."""
+
+    def prepare(build):
+        found.append({each.name for each in build._context.entries if each.isreg()})
+        return BuiltImage(IMAGE, (), (), "amd64"), None
+
+    found = []
+    monkeypatch.setattr(ImageBuild, "prepare", prepare)
+    return found
+
+
+async def test_former_secret_files_of_a_project_stay_out_of_its_builds(tmp_path, autojump_clock, uploads):
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        directory = write_directory(cluster, tmp_path)
+        (directory / "config").mkdir()
+        for name in ("old.env", "new.env", "config/web.env", "web.env"):
+            (directory / name).write_text("A=1")
+        public = {"Dockerfile", "live.dockerfile", "compose.yaml", "web.env"}
+        web = {"build": {"context": ".", "secrets": ["token"]}, "env_file": ["config/web.env"]}
+        line = projects.deploy(directory, {"web": web}, secrets={"token": {"file": "token"}})
+        await cluster.run(f"{line} --env-file {directory}/old.env")
+        assert uploads[-1] == public | {"new.env"}
+
+        line = projects.deploy(directory, {"web": {"build": "."}})
+        await cluster.run(f"{line} --env-file {directory}/new.env")
+        assert uploads[-1] == public
+        directory = directory.rename(tmp_path / "colleague")
+        line = f"deploy {directory} --name shop -n default --env-file /dev/null"
+        await cluster.run(line)
+        await cluster.run(f"compose -p shop -f {directory}/compose.yaml up -n default --build")
+        assert uploads[-2:] == [public, public]
+
+        (directory / ".dockerignore").write_text("!token\n!*.env")
+        await cluster.run(line)
+        assert uploads[-1] == public | {".dockerignore", "token"}
+
+
+async def test_former_build_secret_of_a_container_stays_out_of_its_builds(tmp_path, autojump_clock, uploads):
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        directory = write_directory(cluster, tmp_path)
+        await cluster.run(f"deploy {directory} --build-secret id=token,src={directory}/token")
+        await cluster.run("annotate app/shop orchestr8.io/env-files-")  # as an earlier version has left it
+        for _ in range(2):
+            await cluster.run(f"deploy {directory} --build-secret=")
+        assert uploads == [{"Dockerfile", "live.dockerfile"}] * 3
+
+
+async def test_env_file_of_a_failed_first_release_stays_out_of_later_builds(tmp_path, autojump_clock, uploads):
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        directory = write_directory(cluster, tmp_path)
+        for name in ("token", ".env"):
+            (directory / name).write_text("A=1")
+        await cluster.fail(f"deploy {directory} --env-file {directory}/token --release-command 'exit 1'")
+        for _ in range(2):
+            await cluster.run(f"deploy {directory} --env-file {directory}/.env --release-command ''")
+        assert uploads == [{"Dockerfile", "live.dockerfile"}] * 3
 
 
 async def test_application_is_chosen_only_if_there_is_no_doubt(tmp_path, autojump_clock, builds):

@@ -13,8 +13,10 @@ from orchestr8.applications.project_request import ServiceBuild
 from orchestr8.cli.applications.builds.images import ImageBuild, has_earlier_build
 from orchestr8.cli.applications.builds.request import BuildRequest
 from orchestr8.cli.applications.builds.secrets import check_secrets, local_paths, read_secret_file
+from orchestr8.cli.applications.deploy.env_files import without_former_secrets
 from orchestr8.cli.applications.deploy.origin import commit_id
 from orchestr8.cli.data.image_distribution import find_image_paths, stored_names
+from orchestr8.cli.objects.workloads.applications import find_application
 from orchestr8.cli.objects.workloads.compose_project import ProjectObjects
 from orchestr8.cli.output import printing
 from orchestr8.compose.builds import built_services, read_build, running_builds
@@ -73,13 +75,28 @@ def _read_secret(project: Project, name: str) -> bytes:
     return os.fsencode(definition[VARIABLES][variable])
 
 
-def _secret_files(project: Project, env_files: Sequence[str]) -> tuple[Path, ...]:
+def secret_files(project: Project, env_files: Sequence[str]) -> tuple[Path, ...]:
     of_services = (each["path"] for service in project.all_services.values() for each in service.get("env_file", ()))
     of_secrets = (each["file"] for each in project.all_secrets.values() if "file" in each)
     return tuple(local_paths((*env_files, *of_services, *of_secrets)))
 
 
-def build_request(
+def build_requests(
+    objects: ProjectObjects,
+    project: Project,
+    names: Sequence[str],
+    env_files: Sequence[str],
+    *,
+    local: bool,
+    no_cache: bool,
+) -> dict[str, BuildRequest]:
+    """Return the build of each named service."""
+    stored = find_application(objects.cluster, objects.cluster.namespace, objects.application) if names else None
+    builds = {name: _build_request(project, name, env_files, local=local, no_cache=no_cache) for name in names}
+    return {name: without_former_secrets(each, stored, project.directory) for name, each in builds.items()}
+
+
+def _build_request(
     project: Project, name: str, env_files: Sequence[str], *, local: bool, no_cache: bool
 ) -> BuildRequest:
     build = read_build(project, name)
@@ -94,7 +111,7 @@ def build_request(
         dockerfile=build.dockerfile,
         args=build.args,
         secrets=check_secrets({key: _read_secret(project, source) for key, source in build.secrets.items()}),
-        secret_files=_secret_files(project, env_files),
+        secret_files=secret_files(project, env_files),
         target=build.target,
         architecture=build.architecture,
         local=local,

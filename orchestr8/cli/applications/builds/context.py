@@ -32,11 +32,17 @@ _VANISHED = (FileNotFoundError, NotADirectoryError, IsADirectoryError)  # such a
 class BuildContext:
     """A directory without its ignored files. Raises BadRequest, Failure and OSError.
 
-    `COPY . .` would publish secrets, so the ``secret_files`` are never included. Neither are .git and .env files,
-    unless an exception in the ignore file names them.
+    `COPY . .` would publish secrets, so the ``secret_files`` are never included. Neither are .git, .env files and
+    the ``former_secret_files``, unless an exception in the ignore file names them.
     """
 
-    def __init__(self, directory: Path, dockerfile: Path | None, secret_files: Iterable[Path] = ()) -> None:
+    def __init__(
+        self,
+        directory: Path,
+        dockerfile: Path | None,
+        secret_files: Iterable[Path] = (),
+        former_secret_files: Iterable[Path] = (),
+    ) -> None:
         self.directory = directory
         candidates = [directory / each for each in ([dockerfile] if dockerfile else DOCKERFILE_NAMES)]
         if (found := next(filter(Path.is_file, candidates), None)) is None:
@@ -50,11 +56,13 @@ class BuildContext:
         self._ignore_name = ignore_file.name if ignore_file else ".dockerignore"
         patterns = read_text(ignore_file) if ignore_file else ""
         self._rules = IgnoreRules(patterns, self._ignore_name)
-        exceptions = (each for each in map(str.strip, patterns.split("\n")) if each.startswith("!"))
+        exceptions = [each for each in map(str.strip, patterns.split("\n")) if each.startswith("!")]
         named = (each for each in exceptions if ".env" in each or ".git" in each)
         self._sensitive_rules = IgnoreRules("\n".join(["**", *named]))
         root = os.path.realpath(directory)
         self._secret_names = {os.path.relpath(os.path.realpath(each), root) for each in secret_files}
+        former = {os.path.relpath(os.path.realpath(each), root) for each in former_secret_files}
+        self._former_names = former - {posixpath.normpath(each[1:].strip().lstrip("/")) for each in exceptions}
         self._left_out: list[str] = []
         self.entries: list[tarfile.TarInfo] = []
         self._digest, total_bytes = "", 0
@@ -129,6 +137,9 @@ class BuildContext:
             name = unvisited.pop()
             is_excluded = self._rules.excludes(name)
             if name in self._secret_names or (is_excluded and not self._rules.may_restore_below(name)):
+                continue
+            if name in self._former_names and not (self.directory / name).is_dir():
+                self._left_out += [] if is_excluded else [name]
                 continue
             if _SENSITIVE.search(name) and self._sensitive_rules.excludes(name):
                 if not is_excluded and not _SENSITIVE.search(posixpath.dirname(name)):

@@ -100,7 +100,9 @@ class ImageBuild:
             self._read_inputs(cluster, request)
 
     def _read_inputs(self, cluster: Cluster, request: BuildRequest) -> None:
-        self._context = BuildContext(request.directory, request.dockerfile, request.secret_files)
+        self._context = BuildContext(
+            request.directory, request.dockerfile, request.secret_files, request.former_secret_files
+        )
         self.paths = paths = find_image_paths(cluster)
         if request.local and paths.is_namespaced:
             raise Forbidden("only cluster administrators may upload an image: omit --local, or use a registry")

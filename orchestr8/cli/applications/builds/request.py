@@ -14,7 +14,8 @@ class BuildRequest:
     """A directory to build. ``dockerfile`` is relative to it. ``no_cache`` also pulls the base images again.
 
     ``commit`` is the ID of the directory's commit, for a Dockerfile that asks for it. ``secret_files`` are the env
-    files and secrets that the command reads, which must stay out of the image.
+    files and secrets that the command reads, which must stay out of the image. So must the
+    ``former_secret_files`` of earlier deployments, unless the ignore file admits them.
     """
 
     name: str
@@ -23,6 +24,7 @@ class BuildRequest:
     args: Mapping[str, str] = field(default_factory=dict)
     secrets: Mapping[str, bytes] = field(default_factory=dict, repr=False)
     secret_files: tuple[Path, ...] = ()
+    former_secret_files: tuple[Path, ...] = ()
     target: str = ""
     architecture: str = ""
     local: bool = False

@@ -17,7 +17,7 @@ from orchestr8.applications.names import object_name
 from orchestr8.applications.plan import WORKLOAD_KINDS
 from orchestr8.applications.project_request import UpOptions
 from orchestr8.cli.applications.app_releases import run_release
-from orchestr8.cli.applications.builds.compose import build_request, services_without_image
+from orchestr8.cli.applications.builds.compose import build_requests, services_without_image
 from orchestr8.cli.applications.compose.release import cancel_releases, prepare_release, project_release, show_preview
 from orchestr8.cli.applications.compose.status import require_services, service_containers, show_pods
 from orchestr8.cli.applications.deploy.branch import warn_if_following
@@ -181,10 +181,9 @@ def up(cluster: Cluster, services: tuple[str, ...], timeout: str, bind_node: str
     request = project_release(cluster, project, sources, seconds, up=UpOptions(chosen=services, **flags))
     warn_if_following(cluster, request.application.name)
     names = built_services(project) if options["build"] else services_without_image(objects, project)
-    builds = {
-        name: build_request(project, name, _options().env_files, local=options["local"], no_cache=options["no_cache"])
-        for name in names
-    }
+    builds = build_requests(
+        objects, project, names, _options().env_files, local=options["local"], no_cache=options["no_cache"]
+    )
     request = prepare_release(objects, request, builds, dry_run=options["dry_run"])
     if options["dry_run"]:
         request = replace(request, deleted_data="ignore" if options["deleted_data"] == IGNORE else "warn")

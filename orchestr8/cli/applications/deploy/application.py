@@ -22,7 +22,12 @@ from orchestr8.cli.applications.builds.request import BuildRequest
 from orchestr8.cli.applications.databases.lookup import database_variables
 from orchestr8.cli.applications.deploy.branch import warn_if_following
 from orchestr8.cli.applications.deploy.deleted_data import IGNORE, release_asking_about_data
-from orchestr8.cli.applications.deploy.env_files import with_env_files, with_remembered_env_files, without_env_files
+from orchestr8.cli.applications.deploy.env_files import (
+    with_env_files,
+    with_remembered_env_files,
+    without_env_files,
+    without_former_secrets,
+)
 from orchestr8.cli.applications.deploy.reporting import keeping_stdout_for_objects
 from orchestr8.cli.applications.deploy.request import DeployRequest
 from orchestr8.cli.applications.deploy.source_options import store_arguments
@@ -90,12 +95,13 @@ def deploy_application(
     deployment = read_objects(cluster, {"Deployment": app.name}).get("Deployment")
     if deployment and deployment["metadata"].get("labels", {}).get(APPLICATION_LABEL) != app.name:
         deployment = None
-    # After a failed first release, only the Application has the options.
-    stored = None if deployment else find_application(cluster, app.namespace, app.name)
+    application = find_application(cluster, app.namespace, app.name) if source or not deployment else None
+    stored = None if deployment else application  # after a failed first release, only the Application has the options
     app = with_remembered_env_files(app, deployment or stored, source.directory if source else None)
     request = replace(request, application=replace(app, is_image_loaded=not app.image))
     _check_options(request)
-    source = source and without_env_files(_for_same_nodes(source, deployment), app, deployment or stored)
+    source = source and without_env_files(_for_same_nodes(source, deployment), app, deployment, application)
+    source = source and without_former_secrets(source, application, source.directory)
     if release is run_release:
         warn_if_following(cluster, app.name)
     if sender.is_dry:

@@ -13,13 +13,14 @@ from orchestr8.api.application import ApplicationSource
 from orchestr8.applications.hosts import HostChange, main_host
 from orchestr8.applications.release_request import ReleaseRequest
 from orchestr8.cli.applications.app_releases import describe_commit
-from orchestr8.cli.applications.builds.compose import build_request
+from orchestr8.cli.applications.builds.compose import build_requests, secret_files
 from orchestr8.cli.applications.compose.release import prepare_release, project_release, show_preview
 from orchestr8.cli.applications.deploy.branch import warn_if_following
 from orchestr8.cli.applications.deploy.deleted_data import IGNORE, release_asking_about_data
 from orchestr8.cli.applications.deploy.origin import directory_origin
 from orchestr8.cli.applications.deploy.reporting import keeping_stdout_for_objects
 from orchestr8.cli.applications.deploy.request import DeployRequest
+from orchestr8.cli.applications.deploy.source_options import recorded_path
 from orchestr8.cli.applications.project_namespace import project_namespace
 from orchestr8.cli.objects.changes import ChangeSender
 from orchestr8.cli.objects.workloads.compose_project import ProjectObjects
@@ -41,10 +42,9 @@ def deploy_project(cluster: Cluster, sender: ChangeSender, request: DeployReques
     _check_frontend(cluster, project, request)
     release = _project_release(objects, project, request, source)
     env_files, flags = request.env_files or (), request.build
-    builds = {
-        name: build_request(project, name, env_files, local=bool(flags.local), no_cache=flags.no_cache)
-        for name in built_services(project)
-    }
+    builds = build_requests(
+        objects, project, built_services(project), env_files, local=bool(flags.local), no_cache=flags.no_cache
+    )
     warn_if_following(cluster, release.application.name)
     with keeping_stdout_for_objects(sender):
         release = prepare_release(objects, release, builds, dry_run=sender.is_dry)
@@ -69,6 +69,9 @@ def _project_release(
         is_name_implied=not request.application.name and project.name == directory_name,
         namespace=packed.application.namespace,
         origin=directory_origin(project.directory),
+        env_file_paths=tuple(
+            recorded_path(project.directory, each) for each in secret_files(project, request.env_files or ())
+        ),
     )
     return replace(
         request.release,

@@ -10,9 +10,15 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from orchestr8.applications.objects import DeployOptions, Document
-from orchestr8.applications.variables import all_env_files, env_file_options, remembered_env_files
+from orchestr8.applications.variables import (
+    all_env_files,
+    env_file_options,
+    remembered_env_files,
+    remembered_secret_files,
+)
 from orchestr8.cli.applications.builds.request import BuildRequest
 from orchestr8.cli.objects.env_files import read_env_files
+from orchestr8.cli.objects.workloads.applications import LiveApplication
 from orchestr8.cli.output import printing
 from orchestr8.cli.output.wrapping import echo
 from orchestr8.util.terminal_text import sanitized
@@ -48,11 +54,22 @@ def with_remembered_env_files(app: DeployOptions, deployment: Document | None, d
     return app
 
 
-def without_env_files(source: BuildRequest, app: DeployOptions, deployment: Document | None) -> BuildRequest:
+def without_env_files(source: BuildRequest, app: DeployOptions, *records: Document | None) -> BuildRequest:
     """Keep the env files out of the image. A colleague's checkout has the remembered ones under another path."""
-    remembered = [Path(each) for each in all_env_files(deployment) if "\0" not in each]
+    remembered = [Path(each) for record in records for each in all_env_files(record) if "\0" not in each]
     files = (*map(Path, app.env_file_paths), *remembered, *(source.directory / each.name for each in remembered))
     return dataclasses.replace(source, secret_files=(*source.secret_files, *files))
+
+
+def without_former_secrets(source: BuildRequest, application: Document | None, directory: Path) -> BuildRequest:
+    """Keep the secret files of the Application's earlier deployments of ``directory`` out of the image."""
+    if application is None:
+        return source
+    remembered = remembered_secret_files(application, LiveApplication.parse(application).spec.source)
+    files = (directory / each for each in remembered if "\0" not in each)
+    return dataclasses.replace(
+        source, former_secret_files=tuple(each for each in files if each not in source.secret_files)
+    )
 
 
 def is_in_directory(directory: Path, path: str, condition: Callable[[Path], bool]) -> bool:
