@@ -69,6 +69,8 @@ async def read_usage(sessions: StreamOpener, node: str, export: NfsExport | None
         used.update(page)
         if len(page) < USAGE_PAGE_NAMES:
             return used
+        if max(page) <= after:  # each repetition of the page would make the node walk the same files again
+            break
     raise Unavailable(f"node {node} reports more than {len(used)} volumes")
 
 

@@ -46,6 +46,7 @@ async def test_repeated_page_does_not_prove_that_data_is_missing(send_page):
     sessions = LocalSessions(w1={"volume.usage": lambda peer, params, stream: send_page(peer, {}, stream)})
     with pytest.raises(Unavailable, match="reports more than 1000 volumes"):
         await has_volume_data(sessions, "w1", NAMES[-1])
+    assert len(sessions.calls) == 2
 
 
 async def test_progress_is_reported_until_the_result_even_with_keys_of_a_newer_worker():
