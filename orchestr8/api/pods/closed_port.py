@@ -19,6 +19,7 @@ _TEXT = re.compile(
     r"and the container listens on ([\d.:, ]+|no port)"
     r"(?:; its image exposes ([\d, ]+))?\Z"
 )
+_REFUSED = re.compile(r'(?:dial tcp |Get "https?://)[^\s/]{1,45}:(\d{1,5})[/:"][^;]{0,400}Connection refused')
 # Debuggers, JMX, Erlang's port mapper, the databases of an init script, metrics, and the ports that the kernel chooses.
 _SIDE_PORTS = (
     {2345, 5005, 5678, 5858, 8787, 9003, 9229},
@@ -80,6 +81,19 @@ class ClosedPort(NamedTuple):
         if self.port in served:
             return any(each in self.exposed and not _is_side_port(each) for each in self.public)
         return bool(self.likely_ports(served))
+
+
+def find_refused_port(message: str) -> int | None:
+    """Return the port that has refused the connection of a probe."""
+    match = _REFUSED.search(message)
+    return int(match[1]) if match else None
+
+
+def describe_wait(reason: str, cause: str) -> str:
+    """Return a pod's problem for a progress line. A closed port is normal during a start, so it is not an error."""
+    closed = ClosedPort.parse(cause)
+    port = closed.port if closed else find_refused_port(cause)
+    return f"waiting for port {port}" if port and reason == "Unhealthy" else cause
 
 
 def without_ports(message: str) -> str:

@@ -17,7 +17,7 @@ from orchestr8.api.encoding import codec
 from orchestr8.api.images.loaded_image import FAILED, LOADED, LoadedImage
 from orchestr8.api.images.names import InvalidImageName, complete
 from orchestr8.api.operation import NOTE, TIMED_OUT, WORK_FAILED, operation_command
-from orchestr8.api.pods.closed_port import ClosedPort
+from orchestr8.api.pods.closed_port import ClosedPort, describe_wait
 from orchestr8.api.pods.container import Container
 from orchestr8.api.pods.pod import Pod
 from orchestr8.api.pods.volume_claims import claims_of
@@ -200,7 +200,7 @@ class StartWatch:
             session.warn(f"{closed}. Unless it is still starting, {advice}")
         is_broken = problem.lasting or problem.log is not None
         step = f"{self._subject} cannot start" if is_broken else f"starting {self._subject}"
-        cause = f"waiting for port {self._closed.port}" if self._closed else problem.cause
+        cause = describe_wait(problem.reason, problem.cause)
         await session.pause(f"{step}: {cause}", is_failing=is_failing and not is_protected)
 
     def _advise(self, closed: ClosedPort | None) -> str:

@@ -50,6 +50,20 @@ def patch(**spec):
     return f"patch app shop --type merge -p '{json.dumps({'spec': spec})}'"
 
 
+async def test_rollback_waits_for_the_port_of_a_slow_start_as_a_deploy_does(tmp_path, autojump_clock):
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        listen(cluster, 80)
+        await cluster.run(deploy(cluster, "v1", "--port 80"))
+        for line in (deploy(cluster, "v2"), "rollback app/shop --yes --wait"):
+            listen(cluster)
+            command = cluster.start(line)
+            await trio.sleep(8)  # the time that the server takes to open its port
+            listen(cluster, 80)
+            printed = await output_of(command)
+            assert "waiting for port 80" in printed and "refus" not in printed, printed
+        assert served(cluster) == ["v1"]
+
+
 async def test_wrong_port_fails_in_seconds_and_names_the_open_ones(tmp_path, autojump_clock):
     async with simulated_cluster(tmp_path, masters=1) as cluster:
         listen(cluster, 3000, 9090, loopback=[5005])

@@ -263,7 +263,5 @@ def _wait_for_pod(cluster: Cluster, name: str) -> str:
                 message = f"database {name} is {'not ready' if deployment['spec'].get('replicas') else 'stopped'}"
                 hint = f"orchestr8 why deploy/{quote(name)} -n {cluster.namespace}"
                 raise with_problem(Failure(message, hint, FAILED if is_stuck else TIMED_OUT), finder.problem)
-            progress.update(
-                f"waiting until database {name} is ready", finder.problem["cause"] if finder.problem else ""
-            )
+            progress.update(f"waiting until database {name} is ready", finder.delay)
             cluster.clock.sleep(_POLL_SECONDS)

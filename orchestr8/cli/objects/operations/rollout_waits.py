@@ -44,7 +44,7 @@ def wait_rolled_out(cluster: Cluster, item: ResourceRef, namespace: str, wait_se
             if timed_out or finder.is_persistent:
                 hint = f"for details: orchestr8 describe {quote(item.text)} -n {namespace}"
                 raise with_problem(Failure(text, hint, TIMED_OUT if timed_out else FAILED), finder.problem)
-            progress.update(text, finder.problem["cause"] if finder.problem else "")
+            progress.update(text, finder.delay)
             cluster.clock.sleep(poll_pause(cluster.clock.monotonic_seconds() - started, _POLL_SECONDS))
     echo(text)
 

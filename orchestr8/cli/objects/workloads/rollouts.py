@@ -10,6 +10,7 @@ from typing import Any
 from urllib.parse import quote
 
 from orchestr8.api.machinery.conditions import document_is_ready
+from orchestr8.api.pods.closed_port import describe_wait
 from orchestr8.api.well_known import DEPLOYMENT_REVISION, POD_TEMPLATE_HASH
 from orchestr8.api.workloads.revision_list import (
     Revision,
@@ -208,6 +209,11 @@ class PodProblemFinder:
             bool(self.problem and self.problem.get("lasting"))
             and self._cluster.clock.monotonic_seconds() - self._since >= _PERSISTENT_SECONDS
         )
+
+    @property
+    def delay(self) -> str:
+        """Return the problem for a progress line, or ""."""
+        return describe_wait(self.problem["reason"], self.problem["cause"]) if self.problem else ""
 
     def check(self, workload: Document, *, force: bool = False) -> None:
         now = self._cluster.clock.monotonic_seconds()

@@ -17,7 +17,7 @@ import msgspec
 from orchestr8 import limits
 from orchestr8.api.core.events import Event
 from orchestr8.api.machinery.conditions import find_condition
-from orchestr8.api.pods.closed_port import ClosedPort
+from orchestr8.api.pods.closed_port import ClosedPort, find_refused_port
 from orchestr8.api.pods.pod import ContainerStateTerminated, ContainerStatus, Pod
 from orchestr8.api.pods.volume_claims import is_mount_pod
 from orchestr8.api.storage.host_directory import HOST_PATH_MISSING
@@ -35,7 +35,6 @@ _CRASH_LOOP = "CrashLoopBackOff"
 _SETTLED_SECONDS = 60  # a container that has run this long is no longer considered to be crashing
 _MOUNT_FAILED = re.compile(r'MountVolume.SetUp failed(?: for (volume "[^"]*") )?:')
 _MISSING_PATH = re.compile(r"hostPath type check failed: (/.{0,300}?)(?: does not exist|: No such file)")
-_REFUSED = re.compile(r'(?:dial tcp |Get "https?://)[^\s/]{1,45}:(\d{1,5})[/:"][^;]{0,400}Connection refused')
 _SLOW_SECONDS = 60  # a pod that takes longer to start, without reporting progress, is a problem
 _UNOBSERVED, _OUT_OF_MEMORY = "Unknown", "OOMKilled"
 _STOP_CODES = (128 + signal.SIGTERM, 128 + signal.SIGKILL)
@@ -231,8 +230,8 @@ def _readiness_problem(pod: Pod, events: Sequence[Event]) -> Problem | None:
         for event in _newest_first(events):
             if event.reason == "Unhealthy" and (event.involved_object.field_path or "").endswith(about):
                 cause = f"container {container.name} is not ready: {event.message}"
-                if refused := _REFUSED.search(cause):
-                    cause = f"connection refused on port {refused[1]} of container {container.name}; {event.message}"
+                if port := find_refused_port(cause):
+                    cause = f"connection refused on port {port} of container {container.name}; {event.message}"
                 closed, logs = ClosedPort.parse(cause), f"orchestr8 logs {pod_arguments(pod, container.name)}"
                 advice = closed.advice(()) if closed else ""
                 remedy = f"{advice}. If it is still starting, see: {logs}" if advice else logs

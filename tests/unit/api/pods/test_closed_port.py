@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from orchestr8.api.pods.closed_port import ClosedPort, without_ports
+from orchestr8.api.pods.closed_port import ClosedPort, describe_wait, without_ports
 
 
 @pytest.mark.parametrize(
@@ -26,3 +26,10 @@ def test_a_port_is_wrong_only_if_nothing_speaks_for_it(closed, served, is_wrong)
     message = f"dial tcp 10.0.0.1:80: connection refused; {closed}"
     assert ClosedPort.parse(message) == closed and without_ports(message).endswith("refused")
     assert closed.is_wrong(served) == is_wrong
+
+
+def test_only_a_probe_that_is_refused_counts_as_a_wait_for_its_port():
+    refused = "dial tcp 10.1.2.3:443: Connection refused"
+    assert describe_wait("Unhealthy", f"Readiness probe failed: {refused}") == "waiting for port 443"
+    assert describe_wait("ErrImagePull", refused) == refused
+    assert describe_wait("Unhealthy", "Readiness probe failed: 503") == "Readiness probe failed: 503"
