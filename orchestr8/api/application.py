@@ -275,6 +275,7 @@ class ApplicationStatus(_Fields, frozen=True):
     at_risk: str = ""
     unprotected: tuple[str, ...] = ()
     workloads: tuple[str, ...] = ()
+    hidden_variables: tuple[str, ...] = ()
     claims: tuple[str, ...] = ()
     databases: tuple[str, ...] = ()
     known_databases: tuple[KnownDatabase, ...] = ()

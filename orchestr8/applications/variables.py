@@ -101,6 +101,13 @@ def secret_variable(variable: str, secret: str) -> Document:
     return {"name": variable, "valueFrom": {"secretKeyRef": {"name": secret, "key": secret_key(variable)}}}
 
 
+def hidden_variables(name: str, deployment: Document) -> dict[str, Document]:
+    """Return the ``secretKeyRef`` of each variable that `-e` has given the application ``name``."""
+    env = main_container(deployment).get("env", ())
+    keys = {each["name"]: each.get("valueFrom", {}).get("secretKeyRef", {}) for each in env}
+    return {variable: key for variable, key in keys.items() if key.get("name", "").startswith(name + VALUES_INFIX)}
+
+
 def sources_to_read(app: DeployOptions, live: Document | None) -> list[tuple[str, str]]:
     """Return the kind and name of each object that belongs in ``ApplicationFacts.sources`` if it exists."""
     sources = [("Secret", name) for name in (*app.env_secrets, *app.databases.values())]

@@ -11,10 +11,9 @@ from orchestr8.api.core.configuration import Secret
 from orchestr8.api.encoding import codec
 from orchestr8.api.operation import SUCCEEDED
 from orchestr8.applications.form import FormValues
-from orchestr8.applications.objects import main_container
 from orchestr8.applications.spec import synchronized
 from orchestr8.applications.unshown_options import UnshownOptions, secret_names
-from orchestr8.applications.variables import OWN_SECRET, VALUES_INFIX
+from orchestr8.applications.variables import OWN_SECRET, hidden_variables
 from orchestr8.errors import BadRequest, NotFound
 from orchestr8.master.access.application_writers import sealed_writer
 from orchestr8.master.applications.observed import ObservedApplication
@@ -83,10 +82,8 @@ class FormStart:
         if seen.deployment is None or not self._may_read_secrets:
             return {}
         found = self._data_of(seen.deployment.spec.template.metadata.annotations.get(OWN_SECRET, ""))
-        for each in main_container(codec.to_builtins(seen.deployment)).get("env", ()):
-            holder = each.get("valueFrom", {}).get("secretKeyRef", {})
-            if holder.get("name", "").startswith(seen.name + VALUES_INFIX):
-                found[each["name"]] = self._data_of(holder["name"]).get(holder["key"], "")
+        for variable, holder in hidden_variables(seen.name, codec.to_builtins(seen.deployment)).items():
+            found[variable] = self._data_of(holder["name"]).get(holder["key"], "")
         return found
 
     def _data_of(self, name: str) -> dict[str, str]:

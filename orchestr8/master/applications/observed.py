@@ -45,6 +45,7 @@ from orchestr8.applications.objects import main_container
 from orchestr8.applications.origin import recorded_origin
 from orchestr8.applications.recorded_options import recorded_rehearsal, recorded_sleep
 from orchestr8.applications.spec import container_spec, deployed_source, with_branch
+from orchestr8.applications.variables import hidden_variables
 from orchestr8.applications.version_names import version_name
 from orchestr8.compose.objects import ingress_name
 from orchestr8.master.access.operation_requests import operations_in
@@ -175,6 +176,9 @@ class ObservedApplication(ApplicationMembers):
             at_risk=self.at_risk(now).text,
             unprotected=tuple(each.describe() for each in self._unprotected),
             workloads=tuple(map(title_of, (*self.workloads, *self.followers))),
+            hidden_variables=tuple(
+                hidden_variables(self.name, codec.to_builtins(self.deployment)) if self.deployment else ()
+            ),
             claims=tuple(each.metadata.name for each in self.claims),
             databases=tuple(each.metadata.name for each in self.databases),
             known_databases=known_databases(self, status.known_databases),

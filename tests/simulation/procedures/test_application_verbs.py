@@ -15,7 +15,9 @@ async def test_commands_accept_an_application(tmp_path, autojump_clock):
     async with simulated_cluster(tmp_path, masters=1) as cluster:
         for name in ("keys", "unrelated"):
             await cluster.run(f"create secret generic {name} --from-literal KEY=1")
-        await cluster.run(deploy(cluster, "one", "--env-from keys", script="echo open for business; serve"))
+        await cluster.run(
+            deploy(cluster, "one", "--env-from keys -e TOKEN=hunter2", script="echo open for business; serve")
+        )
         await cluster.run("create deployment worker --from app/shop -- serve")
         await cluster.run("scale app/shop --replicas 2 --wait")
         assert served(cluster) == ["one", "one"]
@@ -25,6 +27,8 @@ async def test_commands_accept_an_application(tmp_path, autojump_clock):
         assert "COLOR=red" in await cluster.run("set env deploy/shop --list")
         described = " ".join((await cluster.run("describe app shop")).split())
         assert "Source: image registry.test/shop:one" in described and "deployment/worker serve" in described
+        assert "Variables: COLOR, VERSION, TOKEN from secret/keys" in described
+        assert "hunter2" not in described + await cluster.run("get app shop -o json")
         usage = await cluster.run("top app/shop --since 1h --no-headers")
         assert {line.partition("-")[0] for line in usage.splitlines()} == {"shop"}
         await cluster.run(f"deploy --image {cluster.push('registry.test/web:1')} --name blog --port 8080 --memory 1Gi")

@@ -15,6 +15,7 @@ def application_lines(document: dict[str, Any]) -> Iterator[str]:
     _, _, spec, status = LiveApplication.parse(document)
     commands = {f"deployment/{each.name}": shlex.join(each.command) for each in spec.workers}
     commands |= {f"cronjob/{each.name}": f"{shlex.join(each.command)} ({each.schedule})" for each in spec.cron_jobs}
+    variables = dict.fromkeys((*spec.env, *status.hidden_variables, *spec.databases))
     backup = f"{age_of(status.last_backup.isoformat())} ago" if status.last_backup else status.data or "none"
     is_rolled_back = all(e.version != status.version for e in (status.current_release, status.last_good_release) if e)
     sections: dict[str, Iterable[str]] = {
@@ -32,7 +33,7 @@ def application_lines(document: dict[str, Any]) -> Iterator[str]:
         "Calls": spec.calls,
         "Sleep": [spec.sleep_after and ("never" if spec.sleep_after == "0" else f"after {spec.sleep_after}")],
         "Workloads": (f"{each}  {commands.get(each, '')}".strip() for each in status.workloads),
-        "Variables": [", ".join([*spec.env, *spec.databases]), *(f"from secret/{each}" for each in spec.env_from)],
+        "Variables": [", ".join(variables), *(f"from secret/{each}" for each in spec.env_from)],
         "Limits": [", ".join(filter(None, (spec.memory and f"{spec.memory} memory", spec.cpu and f"{spec.cpu} CPU")))],
         "Volumes": (f"{each.path} {each.size}".strip() for each in spec.volumes),
         "Ephemeral": spec.ephemeral_paths,
