@@ -251,6 +251,14 @@ class Operation(msgspec.Struct, frozen=True):
         return self.obj.metadata.uid.rpartition("-")[2]
 
     @property
+    def title(self) -> str:
+        """Return the type as users know it. They call a Rewind to an earlier revision a rollback."""
+        if self.spec.type != REWIND:
+            return self.spec.type
+        moment = convert_or_default(self.spec.parameters, RewindParameters).to
+        return "Rollback" if moment.startswith((PREVIOUS, REVISION_PREFIX)) else REWIND
+
+    @property
     def stopped_deployment(self) -> str:
         """Return the Deployment that a release scales to zero, or ""."""
         return self.status.main_workload if self.status.stops_target else ""

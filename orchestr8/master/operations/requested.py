@@ -229,7 +229,7 @@ class OperationRun:
         self._job.must_finish = True
         await self.write(effect, **fields, state=None, uses=None, step="", progress="")
         spec, status = self.operation.spec, self.operation.status
-        message = f"{spec.type} of {spec.target}: {status.message or status.phase.lower()}"
+        message = f"{self.operation.title} of {spec.target}: {status.message or status.phase.lower()}"
         kind = "Warning" if status.phase == FAILED else "Normal"
         await emit_event(self.deps, "operations", PlannedEvent(self.operation.obj, kind, status.phase, message))
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 
 import trio
 import yaml
@@ -86,3 +87,12 @@ async def test_apply_waits_for_the_release_and_fails_with_it(tmp_path, autojump_
             assert "no such table" in await cluster.fail(apply("bad", script="echo no such table; exit 1"))
         await cluster.run(apply("one"))
         assert served(cluster) == ["one"]
+
+
+async def test_the_event_of_a_rollback_calls_it_so(tmp_path, autojump_clock):
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        for version in ("v1", "v2"):
+            await cluster.run(deploy(cluster, version))
+        await cluster.run("rollback app/shop --yes --wait")
+        events = await cluster.run("get events")
+        assert sorted(re.findall(r"(\w+) of \S+/shop: succeeded", events)) == ["Release", "Release", "Rollback"]
