@@ -190,7 +190,10 @@ class PendingOptions(_Fields, frozen=True):
 
 
 class ReleaseSummary(_Fields, frozen=True):
-    """A copy of the operation, which is deleted after two days. ``generation`` is that of the edit that started it."""
+    """A copy of the operation, which is deleted after two days. ``generation`` is that of the edit that started it.
+
+    Only the last good release has ``images``, a digest of the images that it left running, and ``is_rolled_back``.
+    """
 
     operation: str = ""
     version: str = ""
@@ -199,6 +202,8 @@ class ReleaseSummary(_Fields, frozen=True):
     started_at: dt.datetime | None = None
     generation: int = 0
     arrival: int = 0
+    images: str = ""
+    is_rolled_back: bool = False
 
 
 class FollowedImage(_Fields, frozen=True):

@@ -58,6 +58,7 @@ _DESCRIPTIONS = {
     "status.version": "The commit or image that runs.",
     "status.currentRelease": "The latest release. If an edit has started it, it has that edit's generation.",
     "status.lastGoodRelease": "The latest release that has succeeded.",
+    "status.lastGoodRelease.isRolledBack": "Whether a workload has since gone back to an earlier image.",
     "status.hiddenVariables": "The names of the variables from `deploy -e`, whose values are in Secrets.",
     "status.update": "The tags whose new digest is waiting for its release.",
     "status.lastBackup": "The oldest of the claims' newest backups. It is missing if data lacks a backup, unless "

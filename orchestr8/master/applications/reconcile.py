@@ -20,6 +20,7 @@ from orchestr8.api.workloads.sleep import WAKE_QUEUED
 from orchestr8.applications.names import digest
 from orchestr8.applications.spec import synchronized, with_options
 from orchestr8.master.applications.observed import ObservedApplication
+from orchestr8.master.applications.released_versions import with_rollback
 from orchestr8.master.controllers import Moment
 from orchestr8.master.state.application_members import find_application
 from orchestr8.master.state.sleep import sleep_reason
@@ -61,6 +62,8 @@ def is_defined(view: View) -> bool:
 def reconciled(app: Application, seen: ObservedApplication, now: dt.datetime) -> Application:
     """Return the Application with its present status, and with the spec of its objects unless a release decides it."""
     status, live = seen.status(app, now), seen.spec
+    if status.last_good_release:
+        status = replace(status, last_good_release=with_rollback(status.last_good_release, app, seen))
     if seen.workloads and not seen.unfinished:
         status = replace(status, kept_options="")
     if app.has_new_spec or not (seen.workloads or seen.source):

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from orchestr8.api.application import Application
+from orchestr8.api.application import Application, ReleaseSummary
 from orchestr8.api.encoding import codec
 from orchestr8.api.images.loaded_image import LoadedImage
 from orchestr8.api.workloads.replicas import Deployment
@@ -71,6 +71,19 @@ class VersionHistory:
 
     def _find(self, images: Sequence[str]) -> Version:
         return next((each for each in self._versions if each.images == digest(images)), Version(digest(images)))
+
+
+def with_rollback(good: ReleaseSummary, app: Application, members: ApplicationMembers) -> ReleaseSummary:
+    """Return the last good release, marked if any workload has gone back from the images that it left running."""
+    workloads = [each for each in members.workloads if each.kind != "Job"]
+    images = digest([each.image for workload in workloads for each in workload.spec.template.spec.containers])
+    if (stored := app.status.last_good_release) is None or stored.operation != good.operation:
+        return replace(good, images=images)
+    # The mark stays while a later release tries other images.
+    is_rolled_back = images != stored.images and (
+        stored.is_rolled_back or any(VersionHistory(members.view, app, each).rolled_back for each in workloads)
+    )
+    return replace(good, images=stored.images, is_rolled_back=is_rolled_back)
 
 
 def with_earlier_versions(record: Mapping[str, str], earlier: Mapping[str, str]) -> dict[str, str]:

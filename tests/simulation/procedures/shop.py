@@ -59,3 +59,10 @@ async def settled_spec(cluster):
 
     await trio.sleep(2)
     return (await cluster.wait_for("the application is healthy", find)).spec
+
+
+async def last_good(cluster, namespace="default"):
+    """Return the version that `describe` shows as the last good release, or None."""
+    await trio.sleep(1)  # virtual time, in which the controller updates the status
+    shown = re.search(r"Last good: .*Succeeded, ([^,]+),", await cluster.run(f"describe app shop -n {namespace}"))
+    return shown and shown[1]

@@ -114,7 +114,8 @@ async def test_deploy_keeps_the_options_of_a_failed_first_release_but_not_of_an_
         await cluster.run("delete operations --all")
         await trio.sleep(1)
         status = shop(cluster).status
-        assert (status.current_release, status.last_good_release) == (failed, good.status.current_release)
+        assert (status.current_release, status.last_good_release) == (failed, good.status.last_good_release)
+        assert status.last_good_release.operation == good.status.current_release.operation
         assert (status.health, status.version, status.kept_options) == ("Healthy", "shop:v2", "")
 
 

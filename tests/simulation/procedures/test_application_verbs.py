@@ -9,7 +9,7 @@ import trio
 import yaml
 
 from tests.simulation.procedures.harness import simulated_cluster
-from tests.simulation.procedures.shop import deploy, served
+from tests.simulation.procedures.shop import deploy, last_good, served
 
 
 async def test_commands_accept_an_application(tmp_path, autojump_clock):
@@ -87,6 +87,23 @@ async def test_apply_waits_for_the_release_and_fails_with_it(tmp_path, autojump_
             assert "no such table" in await cluster.fail(apply("bad", script="echo no such table; exit 1"))
         await cluster.run(apply("one"))
         assert served(cluster) == ["one"]
+
+
+async def test_a_release_that_was_rolled_back_is_not_the_last_good_one(tmp_path, autojump_clock):
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        for version in ("v1", "v2"):
+            await cluster.run(deploy(cluster, version))
+        assert await last_good(cluster) == "shop:v2"
+        await cluster.run("rollback app/shop --yes --wait")
+        assert await last_good(cluster) is None
+        await cluster.fail(deploy(cluster, "v3", script="exit 1"))
+        assert await last_good(cluster) is None
+        await cluster.run("rollback app/shop --to-revision 2 --wait")
+        assert await last_good(cluster) == "shop:v2"
+
+        await cluster.run("rollback app/shop --to-revision 5 --wait")
+        await cluster.run(deploy(cluster, "v1", "-e MODE=safe"))
+        assert await last_good(cluster) == "shop:v1", "a later release has kept the earlier image"
 
 
 async def test_the_event_of_a_rollback_calls_it_so(tmp_path, autojump_clock):

@@ -6,6 +6,7 @@ import json
 import re
 
 from tests.simulation.procedures.harness import simulated_cluster
+from tests.simulation.procedures.shop import last_good
 
 
 async def test_services_of_a_release_are_rolled_back_together(tmp_path, autojump_clock):
@@ -45,10 +46,10 @@ async def test_services_of_a_release_are_rolled_back_together(tmp_path, autojump
             await cluster.run(f"{line} -n shop")
         assert "deployment/cache rolled back" in await cluster.run("rollout undo app/shop -n shop --wait")
         assert not cluster.pods("cache", "shop")[0].spec.containers[0].env
-        assert running() == "cache:2 mail:3 web:3"
+        assert running() == "cache:2 mail:3 web:3" and await last_good(cluster, "shop") == "web:3"
         for expected in ("cache:2 mail:1 web:1", "cache:1 mail:1 web:1"):
             await cluster.run("rollout undo app/shop -n shop --wait")
-            assert running() == expected
+            assert running() == expected and await last_good(cluster, "shop") is None
         assert "no earlier revision" in await cluster.fail("rollout undo app/shop -n shop", 3)
 
         await deploy(cache=4, mail=1, web=4)

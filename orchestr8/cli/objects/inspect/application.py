@@ -17,7 +17,7 @@ def application_lines(document: dict[str, Any]) -> Iterator[str]:
     commands |= {f"cronjob/{each.name}": f"{shlex.join(each.command)} ({each.schedule})" for each in spec.cron_jobs}
     variables = dict.fromkeys((*spec.env, *status.hidden_variables, *spec.databases))
     backup = f"{age_of(status.last_backup.isoformat())} ago" if status.last_backup else status.data or "none"
-    is_rolled_back = all(e.version != status.version for e in (status.current_release, status.last_good_release) if e)
+    good = status.last_good_release
     sections: dict[str, Iterable[str]] = {
         "Health": [status.health or "unknown", status.message],
         "Next": [status.remedy],
@@ -27,7 +27,7 @@ def application_lines(document: dict[str, Any]) -> Iterator[str]:
         "Previews": spec.previews.branches if spec.previews else (),
         "Version": [status.version],
         "Release": _release_lines(status.current_release),
-        "Last good": () if is_rolled_back else _release_lines(status.last_good_release),
+        "Last good": () if good and good.is_rolled_back else _release_lines(good),
         "Migration": [spec.release_command],
         "Rehearsal": ["before each release", *spec.rehearse_paths] if spec.rehearse else (),
         "Calls": spec.calls,

@@ -64,7 +64,7 @@ const diskUseKey = (volume) => bytes(diskBytes([volume]));
 function releaseFacts(app, revisions) {
   const { urls = [], version, currentRelease, lastGoodRelease } = app.status;
   const isGood = currentRelease?.operation === lastGoodRelease?.operation;
-  const isRolledBack = [currentRelease, lastGoodRelease].every((each) => each?.version !== version);
+  const isRolledBack = lastGoodRelease?.isRolledBack;
   const isRunning = !app.status.heldFor || currentRelease?.phase === "Succeeded"; // the spec may hold a failed change
   return facts([
     ["URL", urls.length ? h("div", { class: "row urls" }, urls.map(urlLink)) : muted("none")],
