@@ -6,6 +6,7 @@ tests/simulation/operations/test_kills.py has more types and victims, but neithe
 from __future__ import annotations
 
 import json
+import tarfile
 from contextlib import asynccontextmanager
 
 import pytest
@@ -61,10 +62,17 @@ async def test_backup(shop, autojump_clock):
             assert data.decode().splitlines()[: len(before)] == before
 
 
-async def test_restore(shop, autojump_clock):
+async def test_restore(shop, tmp_path, autojump_clock):
     async with shop() as cluster:
         ((_, data),) = await back_up_once(cluster)
         saved = data.decode().splitlines()
+        with tarfile.open(archive := tmp_path / "data.tar", "w") as tar:
+            tar.addfile(tarfile.TarInfo("log"))
+        pods = [each.metadata.uid for each in cluster.pods()]
+        for source in ("--from latest", archive):
+            declined = await cluster.attempt(f"volume restore {CLAIM} {source}", stdin="n\n")
+            assert declined.exit_code == 1 and f"This replaces the data of {CLAIM}" in declined.output
+            assert [each.metadata.uid for each in cluster.pods()] == pods and not cluster.storage.trashed_lines()
         for step in cluster.every_step():
             later = (await writes_again(cluster))[len(saved) :]
             async with cluster.killing_leader_at(step):
