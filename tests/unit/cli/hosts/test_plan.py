@@ -72,6 +72,12 @@ def test_converged_cluster_needs_no_steps_or_binary():
     assert plan.plan_growth(all_joined(), cluster(), None) == []
 
 
+def test_hosts_and_roles_that_are_not_listed_are_never_removed():
+    only_master = replace(joined("m1", "master", "worker"), wanted=WantedHost(Login("m1"), ("master",)))
+    only_worker = replace(joined("m2", "master", "worker"), wanted=WantedHost(Login("m2"), ("worker",)))
+    assert plan.plan_growth([only_master, only_worker], cluster("m1 m2 m3?", "m1 m2 w1 w2?"), FILE) == []
+
+
 def test_interrupted_run_resumes_where_it_stopped():
     installed = bare("m3", has_program=True, has_units=True, file_version=FILE.version)
     hosts = [joined("m1"), joined("m2"), installed, joined("w1", running=False), bare("w2")]
