@@ -162,6 +162,21 @@ async def test_preview_gets_a_neighbour_only_after_it_is_named(tmp_path, autojum
         assert variables_in(cluster, second.namespace)["ORCHESTR8_COPY_HOST"] == f"shop.{second.namespace}.svc"
 
 
+async def test_data_of_a_deleted_preview_skips_the_trash_unlike_that_of_a_clone(tmp_path, autojump_clock, monkeypatch):
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        await cluster.run(deploy(cluster, 1, f"--port 80 {VOLUME}", script=writer("/data")))
+        release_branch_as(monkeypatch, cluster.push("registry.test/shop:cart", f"echo cart >> /data/log; {SERVER}"))
+        await follow_with_preview(cluster)
+        assert "cart" in cluster.storage.read("shop-data", (await ended_preview(cluster)).namespace)
+        await cluster.run("clone default test")
+        cloned = set(cluster.storage.lines("shop-data", "test"))
+        await cluster.run("delete namespace test")
+        await cluster.run("source remove shop")
+        await cluster.wait_for("the preview is gone", lambda: not all_copies(cluster.view))
+        await cluster.wait_for("its volume is gone", lambda: len(cluster.view.stored_list("PersistentVolume")) == 1)
+        await cluster.wait_for("the trash has only the clone", lambda: cluster.storage.trashed_lines() == cloned)
+
+
 async def test_preview_uses_calls_that_no_release_has_recorded_yet(tmp_path, autojump_clock, monkeypatch):
     async with simulated_cluster(tmp_path, masters=1) as cluster:
         await deploy_blog(cluster)
