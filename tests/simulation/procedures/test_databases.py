@@ -6,9 +6,24 @@ import yaml
 
 from orchestr8.api.pods.pod import Pod
 from orchestr8.applications.databases.engines import ENGINES
+from orchestr8.master.explain.reachability import compute_reach, load_neighbourhood
 from tests.simulation.procedures.harness import simulated_cluster
 
 CREATE = "database create postgres db --storage-class local"
+
+
+async def test_only_pods_of_its_namespace_can_connect(tmp_path, autojump_clock, monkeypatch):
+    """test_reachability.py compares this verdict with the model that also checks real packets."""
+    monkeypatch.setitem(ENGINES, "postgres", ENGINES["postgres"]._replace(probe=("true",)))
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        await cluster.run(CREATE)
+        await cluster.run("create namespace other")
+        for namespace in ("default", "other"):
+            await cluster.run(f"deploy --image {cluster.push('registry.test/web:1')} -n {namespace}")
+        (server,) = cluster.pods("db-")
+        pods = load_neighbourhood(cluster.view, "default", server.metadata.name, lambda _: True)
+        ports = {each.workload: each.ports for each in compute_reach(pods, lambda: None).ingress.peers}
+        assert ports == {"deployment default/web": ("TCP 5432",), "deployment other/web": ()}
 
 
 async def test_deleted_database_returns_with_its_data_and_a_new_password(tmp_path, autojump_clock, monkeypatch):
