@@ -7,9 +7,17 @@ import pytest
 from orchestr8.api.cluster.upgrade_gate import Feature
 from orchestr8.api.storage.volume import PersistentVolumeClaim
 from orchestr8.api.workloads.replicas import Deployment
+from orchestr8.applications.git_release import FollowRequest, GitLocation
+from orchestr8.applications.objects import DeployOptions
+from orchestr8.applications.release_request import ReleaseRequest
+from orchestr8.errors import Conflict
+from orchestr8.master.access.identity import Identity
+from orchestr8.master.applications.following import follow_branch
+from orchestr8.master.sources.record import all_sources
 from orchestr8.release.manifest import UPGRADES_FROM, is_older
 from orchestr8.version import VERSION
 from tests.simulation.procedures.harness import simulated_cluster
+from tests.simulation.procedures.previews import URL
 from tests.simulation.procedures.projects import deploy
 from tests.simulation.procedures.versions import restart_with
 
@@ -56,3 +64,20 @@ async def test_new_options_need_upgraded_masters(tmp_path, autojump_clock, monke
             assert not cluster.view.list(Deployment, "default")
             await cluster.run(command)
         await cluster.run(f"{command} {option}")
+
+
+async def test_more_than_20_previews_need_upgraded_masters(tmp_path, autojump_clock, monkeypatch):
+    async def follow(limit):
+        release = ReleaseRequest(application=DeployOptions(name="shop", namespace="default", image="", port=80))
+        request = FollowRequest(location=GitLocation(url=URL), release=release, max_previews=limit)
+        await follow_branch(cluster.world.api()[0], Identity("admin", ("system:masters",)), request)
+
+    async with simulated_cluster(tmp_path) as cluster:
+        with monkeypatch.context() as patched:
+            for store in cluster.world.stores():
+                patched.setitem(store._transport.versions, "m2", UPGRADES_FROM)
+            with pytest.raises(Conflict, match=r"m2 must run 0\.4\.0"):
+                await follow(21)
+            assert not all_sources(cluster.view)
+            await follow(20)
+        await follow(21)
