@@ -508,8 +508,9 @@ def cluster_status(**changes):
 
 
 def test_status_shows_masters_nodes_and_pods(cli, api):
-    api.canned[("GET", "/orchestr8/v1/status")] = (200, cluster_status())
+    api.canned[("GET", "/orchestr8/v1/status")] = (200, cluster_status(backup={"count": 2, "ageSeconds": 60}))
     out = cli.ok("status")
+    assert "Local backups: 2 of the cluster state on m1" in out
     assert "m1 is the leader in term 7" in out
     assert "w1     Ready" in out
     assert "Pods: 3 Running" in out

@@ -154,6 +154,22 @@ def test_commands_wake_the_whole_application(live, line):
 
 
 @pytest.mark.slow
+def test_an_operation_that_wakes_it_is_named_in_the_status(live):
+    async def story(owner):
+        await put_to_sleep(owner)
+        revision = owner.cluster.view.revision
+        await owner.cluster.run("rollback app/blog --with-data --yes")
+        changes = owner.cluster.view.changes_since(revision, 10_000)
+        stored = (
+            json.loads(each.after.json)["status"] for each in changes if each.key == (STORED_KIND, NAMESPACE, BLOG)
+        )
+        asleep = [each["message"] for each in stored if each["health"] == SLEEPING]
+        assert any(each.startswith("it is waiting for operation ") for each in asleep), asleep
+
+    live(story, changes=EVERYTHING)
+
+
+@pytest.mark.slow
 def test_a_backup_and_a_clone_leave_it_asleep_and_the_copy_sleeps_too(live):
     async def story(owner):
         await owner.cluster.set_backup_target()
