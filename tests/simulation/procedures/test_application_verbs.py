@@ -3,19 +3,22 @@
 from __future__ import annotations
 
 import json
+import re
 
 import trio
 import yaml
 
 from tests.simulation.procedures.harness import simulated_cluster
-from tests.simulation.procedures.shop import deploy, served
+from tests.simulation.procedures.shop import deploy, last_good, served
 
 
 async def test_commands_accept_an_application(tmp_path, autojump_clock):
     async with simulated_cluster(tmp_path, masters=1) as cluster:
         for name in ("keys", "unrelated"):
             await cluster.run(f"create secret generic {name} --from-literal KEY=1")
-        await cluster.run(deploy(cluster, "one", "--env-from keys", script="echo open for business; serve"))
+        await cluster.run(
+            deploy(cluster, "one", "--env-from keys -e TOKEN=hunter2", script="echo open for business; serve")
+        )
         await cluster.run("create deployment worker --from app/shop -- serve")
         await cluster.run("scale app/shop --replicas 2 --wait")
         assert served(cluster) == ["one", "one"]
@@ -25,6 +28,8 @@ async def test_commands_accept_an_application(tmp_path, autojump_clock):
         assert "COLOR=red" in await cluster.run("set env deploy/shop --list")
         described = " ".join((await cluster.run("describe app shop")).split())
         assert "Source: image registry.test/shop:one" in described and "deployment/worker serve" in described
+        assert "Variables: COLOR, VERSION, TOKEN from secret/keys" in described
+        assert "hunter2" not in described + await cluster.run("get app shop -o json")
         usage = await cluster.run("top app/shop --since 1h --no-headers")
         assert {line.partition("-")[0] for line in usage.splitlines()} == {"shop"}
         await cluster.run(f"deploy --image {cluster.push('registry.test/web:1')} --name blog --port 8080 --memory 1Gi")
@@ -82,3 +87,29 @@ async def test_apply_waits_for_the_release_and_fails_with_it(tmp_path, autojump_
             assert "no such table" in await cluster.fail(apply("bad", script="echo no such table; exit 1"))
         await cluster.run(apply("one"))
         assert served(cluster) == ["one"]
+
+
+async def test_a_release_that_was_rolled_back_is_not_the_last_good_one(tmp_path, autojump_clock):
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        for version in ("v1", "v2"):
+            await cluster.run(deploy(cluster, version))
+        assert await last_good(cluster) == "shop:v2"
+        await cluster.run("rollback app/shop --yes --wait")
+        assert await last_good(cluster) is None
+        await cluster.fail(deploy(cluster, "v3", script="exit 1"))
+        assert await last_good(cluster) is None
+        await cluster.run("rollback app/shop --to-revision 2 --wait")
+        assert await last_good(cluster) == "shop:v2"
+
+        await cluster.run("rollback app/shop --to-revision 5 --wait")
+        await cluster.run(deploy(cluster, "v1", "-e MODE=safe"))
+        assert await last_good(cluster) == "shop:v1", "a later release has kept the earlier image"
+
+
+async def test_the_event_of_a_rollback_calls_it_so(tmp_path, autojump_clock):
+    async with simulated_cluster(tmp_path, masters=1) as cluster:
+        for version in ("v1", "v2"):
+            await cluster.run(deploy(cluster, version))
+        await cluster.run("rollback app/shop --yes --wait")
+        events = await cluster.run("get events")
+        assert sorted(re.findall(r"(\w+) of \S+/shop: succeeded", events)) == ["Release", "Release", "Rollback"]
