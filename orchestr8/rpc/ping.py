@@ -15,7 +15,7 @@ from orchestr8 import limits
 from orchestr8.api.cluster.node import Node
 from orchestr8.api.network.sites import nat_address
 from orchestr8.util.addresses import is_routable_unicast
-from orchestr8.util.wakeup import cancel_after_running
+from orchestr8.util.running_time import move_on_after_running
 
 _RETRY_SECONDS = 0.4  # one lost packet does not mean that the host is down
 _PORT = 7443  # open in the firewalls of masters; other hosts refuse the connection, which also counts
@@ -49,10 +49,10 @@ async def is_reachable(ip: str) -> bool:
     family = socket.AF_INET6 if ":" in ip else socket.AF_INET
     responded = trio.Event()
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(cancel_after_running, nursery.cancel_scope, limits.PING_SECONDS)
         nursery.start_soon(_probe_icmp, family, ip, responded)
         nursery.start_soon(_probe_tcp, family, ip, responded)
-        await responded.wait()
+        with move_on_after_running(limits.PING_SECONDS):
+            await responded.wait()
         nursery.cancel_scope.cancel()
     return responded.is_set()
 

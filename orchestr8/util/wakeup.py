@@ -1,13 +1,10 @@
-"""Helpers for waking tasks: a reusable event, aligned timers, the pauses of a poll, and a timeout that skips stalls."""
+"""Helpers for waking tasks: a reusable event, aligned timers, and the pauses of a poll."""
 
 from __future__ import annotations
 
 import trio
 
 from orchestr8.util.retries import poll_pause
-
-_STEP_SECONDS = 0.1
-_STALL_SECONDS = 0.25  # the most that one step counts for
 
 
 def next_tick(period_seconds: float) -> float:
@@ -16,18 +13,6 @@ def next_tick(period_seconds: float) -> float:
     Waking an idle process costs more than most of its periodic work, so periodic tasks align their wakeups.
     """
     return (trio.current_time() // period_seconds + 1) * period_seconds
-
-
-async def cancel_after_running(scope: trio.CancelScope, seconds: float) -> None:
-    """Cancel the scope after ``seconds``, not counting the time in which this process was stalled.
-
-    An ordinary timeout would blame a peer for a request that this process had no chance to send.
-    """
-    while seconds > 1e-6:
-        started = trio.current_time()
-        await trio.sleep(min(seconds, _STEP_SECONDS))
-        seconds -= min(trio.current_time() - started, _STALL_SECONDS)
-    scope.cancel()
 
 
 class Poll:

@@ -33,7 +33,8 @@ from orchestr8.master.state.cluster_settings import cluster_settings
 from orchestr8.master.state.protocols import NodeStore
 from orchestr8.rpc.methods.workers import HOST_PING, PingParams
 from orchestr8.rpc.ping import reachable_address
-from orchestr8.util.wakeup import cancel_after_running, next_tick
+from orchestr8.util.running_time import move_on_after_running
+from orchestr8.util.wakeup import next_tick
 
 Ping = Callable[[str], Awaitable[bool]]  # returns whether the host at this address replies
 WorkerProbe = Callable[[Node], Awaitable[bool]]
@@ -130,7 +131,7 @@ class HostProber:
         def record(answers: bool) -> None:
             if answers:
                 self._answered[name] = trio.current_time()
-                nursery.cancel_scope.cancel()
+                scope.cancel()
 
         async def ping_directly() -> None:
             record(await self._ping(address))
@@ -143,14 +144,12 @@ class HostProber:
             except (Orchestr8Error, trio.EndOfChannel):
                 return  # the peer has disconnected
 
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(cancel_after_running, nursery.cancel_scope, _ROUND_SECONDS)
+        with move_on_after_running(_ROUND_SECONDS) as scope:
             async with trio.open_nursery() as pings:
                 for peer in others:
                     pings.start_soon(ping_from_peer, peer)
                 if address:
                     pings.start_soon(ping_directly)
-            nursery.cancel_scope.cancel()
         if self._answered.get(name, -math.inf) < started:
             self._unanswered[name] = started
             if is_remote(node) and not witnesses:

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import pytest
 import trio
 
-from orchestr8.util.wakeup import Poll, cancel_after_running, next_tick
+from orchestr8.util.wakeup import Poll, next_tick
 
 
 async def test_periodic_tasks_wake_together_and_within_their_period(autojump_clock) -> None:
@@ -22,16 +21,6 @@ async def test_periodic_tasks_wake_together_and_within_their_period(autojump_clo
             nursery.start_soon(tick, 0.3, 1.0)
             nursery.start_soon(tick, 0.7, 2.0)
     assert woken == {1.0: [1, 2, 3, 4], 2.0: [2, 4]}
-
-
-@pytest.mark.parametrize(("stall_seconds", "expected"), [(0, 1.5), (10, 11.3)])
-async def test_timeout_does_not_count_a_stall(stall_seconds: float, expected: float, autojump_clock) -> None:
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(cancel_after_running, nursery.cancel_scope, 1.5)
-        await trio.sleep(0.55)
-        autojump_clock.jump(stall_seconds)
-        await trio.sleep_forever()
-    assert trio.current_time() == pytest.approx(expected)
 
 
 async def test_a_poll_looks_often_at_first_and_then_at_its_longest_pause(autojump_clock) -> None:

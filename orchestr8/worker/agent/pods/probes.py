@@ -23,10 +23,10 @@ from orchestr8.api.pods.pod import Container, HTTPGetAction, LifecycleHandler, P
 from orchestr8.applications.names import PROJECT_LABEL
 from orchestr8.applications.objects import APPLICATION_LABEL
 from orchestr8.errors import DeadlineExceeded, Orchestr8Error
-from orchestr8.util.async_programs import in_background
 from orchestr8.util.digits import is_whole_number
 from orchestr8.util.exposition import Histogram
-from orchestr8.util.wakeup import Poll, cancel_after_running
+from orchestr8.util.running_time import move_on_after_running
+from orchestr8.util.wakeup import Poll
 from orchestr8.worker.agent.environment import ConfigMissing, Lookup, with_hidden_words
 from orchestr8.worker.agent.host.base import Host, HttpRequest, ProbeFailed
 from orchestr8.worker.agent.host.volumes.freezer import until_paused
@@ -281,10 +281,8 @@ class _Prober:
 async def _attempt_with_timeout(probe: Probe, attempt: Attempt) -> None:
     seconds = probe.timeout_seconds or 1
     deadline = trio.current_time() + seconds
-    timeout = trio.CancelScope()
-    async with in_background(partial(cancel_after_running, timeout, seconds)):
-        with timeout:
-            await attempt(probe)
+    with move_on_after_running(seconds) as timeout:
+        await attempt(probe)
     if timeout.cancelled_caught:
         raise _timeout_error(seconds, deadline)
 
