@@ -410,7 +410,7 @@ class PodTask:
                 raise
             running = self._observed.latest(container.name)
             if running is not None and running.pid and (port := own_startup_port(probe, self.pod, container)):
-                await wait_until_accepted(host, running.pid, port)
+                await wait_until_accepted(host, running.pid, ip, port)
 
     async def _may_be_serving(self, container: Container) -> bool:
         """Return false if the container declares TCP ports, and has not opened any of them."""

@@ -344,7 +344,7 @@ def own_startup_port(probe: Probe, pod: Pod, container: Container) -> int | None
     return port_number(container, action.port)
 
 
-async def wait_until_accepted(host: Host, pid: int, port: int) -> None:
+async def wait_until_accepted(host: Host, pid: int, ip: str, port: int) -> None:
     """Raise ProbeFailed unless the server takes the probe's connection from the kernel.
 
     gunicorn and uWSGI open their port before they load the application, which may then crash.
@@ -356,7 +356,8 @@ async def wait_until_accepted(host: Host, pid: int, port: int) -> None:
                 return
             was_open = True
             await poll.pause()
-        if not was_open:  # a runtime with a kernel of its own hides the sockets
+        if not was_open:  # the server has just exited, or a runtime with a kernel of its own hides the sockets
+            await host.tcp_connect(ip, port)
             return
     raise ProbeFailed(f"the server has opened port {port}, but does not accept connections yet")
 

@@ -120,6 +120,16 @@ async def test_agent_runs_the_command_when_a_declared_port_opens(autojump_clock)
         assert w.cluster.ready("uid-web")
 
 
+async def test_a_server_that_exits_just_after_the_connection_has_not_started(autojump_clock):
+    async with world() as w:
+        responses = iter([200])
+        w.host.http = lambda _: next(responses, 500)
+        web = pod(containers=(container(startup_probe=changed(TCP, failure_threshold=9)),))
+        w.cluster.put(with_metadata(web, labels={APPLICATION_LABEL: "web"}))
+        await trio.sleep(5)
+        assert next(responses, None) is None and not w.cluster.ready("uid-web")
+
+
 @pytest.mark.parametrize("labels", [{APPLICATION_LABEL: "web"}, {}], ids=["application", "manifest"])
 async def test_an_application_starts_only_when_its_server_accepts_connections(autojump_clock, labels):
     async with world() as w:
