@@ -297,6 +297,8 @@ mkdir -p /var/lib/containers
 mount --bind {self.directory}/containers /var/lib/containers
 mkdir -p /var/lib/containers/tmp
 # A user namespace may mount /proc only if the host has a copy of which no file is covered. No test searches /media.
+# A root file system that is being built for another test has a copy too.
+findmnt -rno TARGET -t proc | grep -vx /proc | xargs -r umount -l
 mount -t proc proc /media
 mount --bind {self.directory}/boot_id /proc/sys/kernel/random/boot_id
 echo ready
