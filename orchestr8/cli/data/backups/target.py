@@ -114,11 +114,10 @@ def show(cluster: Cluster, output_format: str | None) -> None:
         state = "waiting for the target" if ownership["state"] == "pending" else "not copied: another cluster's target"
     elif copies and copies["problem"]:
         state = "failing"
-    elif copies and not response["isCurrent"]:
-        state = "behind: the latest changes are not there yet"
     elif copies:
-        age = dt.datetime.now(dt.UTC) - dt.datetime.fromisoformat(copies["at"])
-        state = f"copied (checked by {response['master']} {printing.format_age(age.total_seconds())} ago)"
+        seconds = (dt.datetime.now(dt.UTC) - dt.datetime.fromisoformat(copies["at"])).total_seconds()
+        state = "copied" if response["isCurrent"] else "behind: the latest changes are not there yet"
+        state += f" (checked by {response['master']} {printing.format_age(seconds)} ago)"
     row = [response["target"]["address"], response["target"]["secret"] or "<none>", state]
     printing.TextTable(["Target", "Secret", "Cluster state"]).show([row])
     echo(f"\n{describe_lock(response.get('lock'), dt.datetime.now(dt.UTC))}")

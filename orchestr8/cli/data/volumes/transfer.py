@@ -17,7 +17,7 @@ from orchestr8.cli.data.volumes.common import CLAIM_ARGUMENT, claim_path, note_n
 from orchestr8.cli.data.volumes.restarted_pods import timeout_option, waiting_for_pods
 from orchestr8.cli.objects.operations.progress import run_with_progress
 from orchestr8.cli.objects.operations.rewind import data_request, rewind, same_instant_option
-from orchestr8.cli.options.arguments import yes_option
+from orchestr8.cli.options.arguments import ignored_yes_option, yes_option
 from orchestr8.cli.options.cluster import with_cluster
 from orchestr8.cli.output import printing
 from orchestr8.cli.output.wrapping import confirm, echo
@@ -221,6 +221,7 @@ Examples:
 @click.option("--convert", is_flag=True, help="Rewrite a volume that has an outdated layout, on its own node.")
 @click.option("--stop-pods", is_flag=True, help="Stop the claim's pods for the move, and let them start again.")
 @timeout_option
+@ignored_yes_option
 @with_cluster
 def move(
     cluster: Cluster,

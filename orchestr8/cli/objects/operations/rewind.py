@@ -198,7 +198,7 @@ def _describe_plan(request: RewindRequest, plan: Document) -> Iterator[str]:
 
 def _describe_files(files: Document) -> Iterator[str]:
     counts = f"{files['modified']} modified, {files['added']} added, {files['deleted']} deleted"
-    yield f"  files: {counts}" + ("" if files["complete"] else " (not all files were compared)")
+    yield f"  files changed since then: {counts}" + ("" if files["complete"] else " (not all files were compared)")
     yield from (f"    {change:<8}  {name if name.isprintable() else ascii(name)}" for change, name in files["examples"])
 
 

@@ -50,7 +50,9 @@ export function planView(plan, goTo) {
 
 function describeData(part) {
   const { origin, at, files } = part;
-  const counts = files ? ` (files: ${files.modified} modified, ${files.added} added, ${files.deleted} deleted)` : "";
+  const counts = files
+    ? ` (files changed since then: ${files.modified} modified, ${files.added} added, ${files.deleted} deleted)`
+    : "";
   return sentence(
     `${partName(part)} is restored from ${origin}. Its writes since ${format(at)} are set aside${counts}`,
   );
