@@ -22,12 +22,12 @@ from pathlib import Path
 import trio
 
 from orchestr8.error_boundary import ErrorBoundary
+from orchestr8.util.retries import poll_pause
 from orchestr8.worker.cgroups import kernel_text
 from orchestr8.worker.runtime.exit_command import cancel_cleanup, has_own_pid_namespace
 from orchestr8.worker.runtime.oom_group import V1_COUNTER, read_oom_kills, wait_for_oom_kill
 
-_MONITOR_SECONDS = 2.0
-_MONITOR_POLL_SECONDS = 0.01
+_MONITOR_SECONDS, _MONITOR_POLL_SECONDS = 20.0, 0.5
 _NEW_PROCESS_SECONDS = 60.0
 CGROUP_ROOT = Path("/sys/fs/cgroup")
 
@@ -213,16 +213,16 @@ def end_exec_monitor(session_id: str, after_pid: int) -> None:
     On a busy host the child may not exist yet, or may get the signal before it sleeps. The signal is therefore repeated
     until the child has executed the cleanup program. ``after_pid`` is the last PID from before the session started.
     """
-    deadline = time.monotonic() + _MONITOR_SECONDS
+    started = time.monotonic()
     sleepers: list[int] = []
     after_pid = after_pid if _find_monitors(session_id, after_pid) else 0  # a long session outlasts all PIDs
-    while time.monotonic() < deadline and (monitors := _find_monitors(session_id, after_pid)):
+    while time.monotonic() < started + _MONITOR_SECONDS and (monitors := _find_monitors(session_id, after_pid)):
         signalled, sleepers = sleepers, [pid for pid in monitors if _parent(pid) in monitors]
         if signalled and not sleepers:
             return
         for pid in sleepers:
             _signal(pid, signal.SIGTERM)
-        time.sleep(_MONITOR_POLL_SECONDS)
+        time.sleep(poll_pause(time.monotonic() - started, _MONITOR_POLL_SECONDS))
 
 
 def kill_exec_monitors(container_id: str) -> None:
