@@ -10,7 +10,7 @@ from functools import partial
 
 import httpx
 
-from tests.cluster.cluster import Cluster
+from tests.cluster.cluster import ORCHESTR8, Cluster
 from tests.cluster.lab import Lab, registry
 from tests.cluster.lab.images import push
 from tests.cluster.lab.inside import entered
@@ -115,11 +115,12 @@ class Fleet:
 
 
 @contextmanager
-def open_fleet(lab: Lab, chosen: Chosen) -> Iterator[Fleet]:
+def open_fleet(lab: Lab, chosen: Chosen, program: Sequence[str] = (ORCHESTR8,)) -> Iterator[Fleet]:
     """Start an empty cluster, a mirror of Docker Hub and a locked bucket. This thread joins their network."""
     with ExitStack() as cleanup:
         cleanup.enter_context(entered(lab.segment))
         cluster = cleanup.enter_context(Cluster(lab, _MASTERS, _MASTERS[:2]))
+        cluster.programs |= {name: [*program] for name in _MASTERS}
         bucket = cleanup.enter_context(MinioServer(lab.directory / "minio", lab))
         cluster.start_masters()
         cluster.start_workers()

@@ -56,10 +56,10 @@ class Record:
             if overlaps and each.kind in kinds and each.fate is Fate.KEPT:
                 each.fate = Fate.OPEN
 
-    def expect_undone(self, since: float, until: float) -> None:
+    def expect_undone(self, since: float, until: float, kinds: Collection[Kind] = tuple(Kind)) -> None:
         """Require that the writes of this period are gone, as after a rewind."""
         for each in self.writes:
-            if since <= each.sent_at and each.acknowledged_at <= until:
+            if since <= each.sent_at and each.acknowledged_at <= until and each.kind in kinds:
                 each.fate = Fate.GONE
 
     def compare(self, rows: Collection[str], files: Mapping[str, bytes]) -> list[str]:

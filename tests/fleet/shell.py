@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import shlex
 import time
 
-from tests.cluster.cluster import BIN, Cluster
+from tests.cluster.cluster import BIN, ORCHESTR8, Cluster
 from tests.cluster.lab import Host
 
 _HANG_SECONDS = 1800
@@ -24,7 +25,8 @@ class Shell:
         """Run a script that must succeed, and return its standard output."""
         host, started = self.host, time.monotonic()
         env = {"KUBECONFIG": str(self.cluster.kubeconfig), "COLUMNS": "1000"}
-        command = ["bash", "-ec", f'PATH="{BIN}:$PATH"\n{script}']
+        installed = shlex.join(self.cluster.programs.get(host.name, [ORCHESTR8]))
+        command = ["bash", "-ec", f'PATH="{BIN}:$PATH"\norchestr8() {{ {installed} "$@"; }}\n{script}']
         done = host.run(command, check=False, env=env, cwd="/root", timeout_seconds=_HANG_SECONDS)
         session = f"{host.name}# {script}  ({time.monotonic() - started:.0f} s)\n{done.stderr}{done.stdout}"
         assert not (check and done.returncode), f"exit code {done.returncode}\n{session}"

@@ -48,12 +48,16 @@ def check(fleet: Fleet) -> None:
 
 def deploy(fleet: Fleet) -> None:
     """Every other step needs this one first."""
+    install(fleet)
+    check(fleet)
+
+
+def install(fleet: Fleet) -> None:
     keys = " ".join(f"--from-literal={name}={value}" for name, value in fleet.bucket.credentials.items())
     fleet.shell(f"orchestr8 create secret generic s3-keys -n kube-system {keys}")
     fleet.shell(f"orchestr8 backup target set '{fleet.bucket.address}' --secret s3-keys")
     fleet.shell(f"orchestr8 notify add chat http://{fleet.alerts.place}/{marker('alert channel')}")
     fleet.for_each(lambda application: application.install())
-    check(fleet)
 
 
 def search_for_secrets(fleet: Fleet) -> None:
@@ -101,7 +105,7 @@ def undo_a_migration_and_change_an_option(fleet: Fleet) -> None:
     bakery.edition += 1
     bakery.release({migration: BAD_MIGRATION})
     assert row.name not in bakery.list_rows()
-    _go_back(fleet, bakery, "--with-data", kept_until=pushed_at, undone_since=time.time())
+    go_back(fleet, bakery, "--with-data", kept_until=pushed_at, undone_since=time.time())
     bakery.edition, bakery.source = earlier
     bakery.change_an_option()
     (bakery.repository.directory / migration).unlink()  # for the next commit
@@ -160,13 +164,13 @@ def _rewind(fleet: Fleet, application: Application, archived: str = "") -> None:
         application.write_each_kind()
         _release_next_edition(application)
         at = f"--at '{dt.datetime.fromtimestamp(second, dt.UTC)}'"
-        _go_back(fleet, application, at, kept_until=saved_at, undone_since=second + 1)
+        go_back(fleet, application, at, kept_until=saved_at, undone_since=second + 1)
     application.edition, application.source = earlier
     if row is not None:
         row.fate = Fate.KEPT
 
 
-def _go_back(fleet: Fleet, application: Application, options: str, *, kept_until: float, undone_since: float) -> None:
+def go_back(fleet: Fleet, application: Application, options: str, *, kept_until: float, undone_since: float) -> None:
     application.write_each_kind()
     asked_at = time.time()
     with fleet.sparing_others(application):

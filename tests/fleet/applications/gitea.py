@@ -135,7 +135,7 @@ class Gitea(Application):
             "admin_passwd": PASSWORD,
             "admin_confirm_passwd": PASSWORD,
         }  # without enable_update_checker, Gitea does not look for new versions
-        expect(200, self.http.post("/", data=form))
+        expect(200, self.http.post("/", data=form, timeout=900))  # it creates all tables, beside the builds
         until("Gitea has restarted", lambda: self.http.get("/api/v1/version").is_success, holds=bool, seconds=300)
         self.http.cookies.clear()
         account = {"json": {"name": "client", "scopes": ["all"]}, "auth": (USER, PASSWORD)}
