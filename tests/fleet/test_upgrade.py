@@ -68,7 +68,7 @@ def test_upgrade_rollback_rewind_and_old_backups(fleet, released):
     (bakery.edition, bakery.source), archived_row.fate = first, Fate.KEPT
     check(fleet, preview)
 
-    bakery.run(f"volume restore bakery-app-media --from {backups['bakery-app-media']} --yes")
+    bakery.run(f"volume restore bakery-data --from {backups['bakery-data']} --yes")
     bakery.run(f"database restore db --from {backups['db-postgres']} --yes")
     blog.run(f"database restore blog-db --from {backups['blog-db-mariadb']} --yes")
     for application, kinds in ((bakery, tuple(Kind)), (blog, (Kind.ROW,))):
