@@ -76,7 +76,7 @@ def explaining_errors(address: str) -> Iterator[None]:
         refusal = RequestRefused(reason)
         refusal.s3_code = error.code or ""
         raise refusal from error
-    except ParseError as error:
+    except (ParseError, LookupError, OverflowError) as error:  # an unknown encoding, or a date out of range
         raise TargetFailed(f"{address}: cannot parse the response: {error}") from error
     except (MinioException, ValueError, *REQUEST_ERRORS) as error:
         raise TargetFailed(f"{address}: {str(error)[:_REASON_CHARS] or type(error).__name__}") from error
