@@ -19,7 +19,7 @@ from orchestr8.compose.coolify import dialect
 from orchestr8.compose.settings import SETTINGS_KEY
 from orchestr8.compose.shapes import KeyProblem
 from orchestr8.compose.values import Interpolated
-from orchestr8.compose.variables import interpolate, parse_env_file
+from orchestr8.compose.variables import VariableUsage, interpolate, parse_env_file
 from orchestr8.compose.yaml_file import Document
 from orchestr8.manifests.manifest_text import FILE_BYTES, ManifestError
 from orchestr8.manifests.yaml_values import YamlError
@@ -64,13 +64,10 @@ class FileScope:
 
 
 class ProjectFiles:
-    """Finds a project's files and name, and reads its model on demand. Raises ManifestError.
-
-    ``unset`` collects the variables that were used but have no value.
-    """
+    """Finds a project's files and name, and reads its model on demand. Raises ManifestError."""
 
     def __init__(self, options: Options, here: FileScope | None = None) -> None:
-        self.unset: set[str] = set()
+        self.usage = VariableUsage()
         self._documents_of: dict[Path, list[Document]] = {}
         self._text_of: dict[Path, str] = {}
         self._reads = 0
@@ -118,7 +115,7 @@ class ProjectFiles:
 
     def env_file(self, path: Path, variables: Mapping[str, str], *, raw: bool = False) -> dict[str, str]:
         try:
-            return parse_env_file(self.read_text(path), variables, self.unset, raw=raw)
+            return parse_env_file(self.usage.count(self.read_text(path)), variables, self.usage, raw=raw)
         except ValueError as error:
             raise ManifestError(shown(path), str(error)) from error
 
@@ -211,7 +208,7 @@ class ProjectFiles:
         if not isinstance(value, str):
             return value
         try:
-            text = interpolate(value, scope.variables, self.unset)
+            text = interpolate(value, scope.variables, self.usage)
         except ValueError as error:
             raise KeyProblem(path, str(error)) from error
         names = dialect.REFERENCE.findall(value.replace("$$", ""))

@@ -81,11 +81,11 @@ def load_files(files: ProjectFiles, profiles: Sequence[str] = (), chosen: Sequen
         hosts = [each.host for each in template.sites[:1] if each.host] if template else []
         used["hides_release_command"] = "release_command" in model.get(SETTINGS_KEY, {}).pop(INTERPOLATED, ())
         used["settings"] = read_settings({"hosts": hosts} | model.get(SETTINGS_KEY, {}), everything, services)
-        if template and (empty := sorted(filter(GENERATED.fullmatch, files.unset))):
+        if template and (empty := sorted(filter(GENERATED.fullmatch, files.usage.unset))):
             raise KeyProblem(empty[0], "a generated value is available only in the template itself: use it there")
     except KeyProblem as error:
         raise ManifestError(files.where, str(error)) from error
-    unset = tuple(sorted(files.unset))
+    unset = tuple(sorted(files.usage.unset))
     used |= {"all_secrets": model.get("secrets", {}), "template": template}
     return Project(files.name, files.scope.directory, files.where, services, everything, **used, unset_variables=unset)
 

@@ -9,13 +9,14 @@ import re
 from collections import ChainMap
 from collections.abc import Mapping
 
+from orchestr8 import limits
 from orchestr8.errors import BadRequest
 
 _NAME = r"[_a-zA-Z][_a-zA-Z0-9]*"
 _REFERENCE = re.compile(rf"\$(?:(\$)|({_NAME})|\{{)")
 _BRACED = re.compile(rf"({_NAME})(?:(:?)([-+?])(.*))?", re.DOTALL)
 _NESTING = 32
-_TEXT_CHARS = 1 << 20  # variables that reference each other can grow exponentially
+_INSERTED_CHARS_MAX = 8 * limits.MIB
 _BLANK = re.compile(r"(?:\s+|#.*)*")
 _KEY = re.compile(r"(?:export[ \t]+)?([\w.\[\]-]+)[^\S\n]*(?:([=:])[^\S\n]*|$)", re.MULTILINE)
 _QUOTED = re.compile(r"""(["'])((?:\\.|(?!\1)[^\\])*)\1""", re.DOTALL)
@@ -23,20 +24,34 @@ _ESCAPE = re.compile(r"\\(.)")
 _ESCAPES = dict(zip('abfnrtv"\\', '\a\b\f\n\r\t\v"\\', strict=True)) | {"$": "$$"}
 
 
-def interpolate(text: str, variables: Mapping[str, str], unset: set[str], nesting: int = 0) -> str:
+class VariableUsage:
+    """The references of one project or env file so far. ``unset`` has the names with no value and no default."""
+
+    def __init__(self) -> None:
+        self.unset: set[str] = set()
+        self._inserted_chars = 0
+
+    def count(self, inserted: str) -> str:
+        """Return the text, or raise ValueError. Without a common limit, a few references could fill the memory."""
+        self._inserted_chars += len(inserted)
+        if self._inserted_chars > _INSERTED_CHARS_MAX:
+            limit = f"{_INSERTED_CHARS_MAX // limits.MIB} MiB"
+            raise ValueError(f"the variables expand to more than {limit} in total: use fewer or shorter ones")
+        return inserted
+
+
+def interpolate(text: str, variables: Mapping[str, str], usage: VariableUsage, nesting: int = 0) -> str:
     """Replace ``$NAME``, ``${NAME}``, ``${NAME:-default}`` and similar forms in the text. Raises ValueError.
 
-    Names with no value and no default are added to ``unset``, and expand to an empty string.
+    Names with no value and no default expand to an empty string.
     """
-    result, position = "", 0
+    pieces, position = [], 0
     while match := _REFERENCE.search(text, position):
         end = match.end() if match[1] or match[2] else _find_closing_brace(text, match.end())
         inner = match[2] or text[match.end() : end - 1]
-        result += text[position : match.start()] + (match[1] or _value(inner, variables, unset, nesting))
+        pieces += [text[position : match.start()], match[1] or _value(inner, variables, usage, nesting)]
         position = end
-        if len(result) > _TEXT_CHARS:
-            raise ValueError(f"the value is longer than {_TEXT_CHARS} characters after interpolation")
-    return result + text[position:]
+    return "".join([*pieces, text[position:]])
 
 
 def _find_closing_brace(text: str, start: int) -> int:
@@ -49,7 +64,7 @@ def _find_closing_brace(text: str, start: int) -> int:
     raise ValueError("unclosed ${: write $$ for a literal dollar sign")
 
 
-def _value(inner: str, variables: Mapping[str, str], unset: set[str], nesting: int) -> str:
+def _value(inner: str, variables: Mapping[str, str], usage: VariableUsage, nesting: int) -> str:
     match = _BRACED.fullmatch(inner)
     if match is None or nesting > _NESTING:
         raise ValueError(f"${{{inner[:40]}}} is not a valid variable: write $$ for a literal dollar sign")
@@ -57,22 +72,24 @@ def _value(inner: str, variables: Mapping[str, str], unset: set[str], nesting: i
     value = variables.get(name)
     is_set = bool(value) if colon else value is not None
     if operator == "?" and not is_set:
-        reason = interpolate(other, variables, unset, nesting + 1)
+        reason = interpolate(other, variables, usage, nesting + 1)
         raise ValueError(f"the variable {name} must be set in .env or the environment" + (reason and f": {reason}"))
     if operator == ("+" if is_set else "-"):
-        return interpolate(other, variables, unset, nesting + 1)
+        return interpolate(other, variables, usage, nesting + 1)
     if value is None and not operator:
-        unset.add(name)
-    return value or ""
+        usage.unset.add(name)
+    return usage.count(value or "")
 
 
-def parse_env_file(text: str, variables: Mapping[str, str], unset: set[str], *, raw: bool = False) -> dict[str, str]:
+def parse_env_file(
+    text: str, variables: Mapping[str, str], usage: VariableUsage, *, raw: bool = False
+) -> dict[str, str]:
     """Return the variables of an env file. Raises ValueError, which names the line but never a value.
 
     Values may reference ``variables`` and earlier lines. The ``raw`` format supports neither references nor quotes.
     """
     found: dict[str, str] = {}
-    position = 0
+    known, position = ChainMap(dict(variables), found), 0
     while (position := _BLANK.match(text, position).end()) < len(text):  # type: ignore[union-attr]
         start = position
         try:
@@ -81,8 +98,7 @@ def parse_env_file(text: str, variables: Mapping[str, str], unset: set[str], *, 
                 raise ValueError("expected NAME=VALUE, with letters, digits and _ in the name")
             position = key.end()
             if key[2]:
-                known = ChainMap(dict(variables), found)
-                found[key[1]], position = _line(text, position) if raw else _env_value(text, position, known, unset)
+                found[key[1]], position = _line(text, position) if raw else _env_value(text, position, known, usage)
             elif key[1] in variables:
                 found[key[1]] = variables[key[1]]
         except ValueError as error:
@@ -101,18 +117,18 @@ def format_env_file(variables: Mapping[str, str]) -> str:
 
 
 def _line(text: str, position: int) -> tuple[str, int]:
-    line = text[position:].partition("\n")[0]
-    return line, position + len(line)
+    end = found if (found := text.find("\n", position)) >= 0 else len(text)
+    return text[position:end], end
 
 
-def _env_value(text: str, position: int, variables: Mapping[str, str], unset: set[str]) -> tuple[str, int]:
+def _env_value(text: str, position: int, variables: Mapping[str, str], usage: VariableUsage) -> tuple[str, int]:
     if not text.startswith(('"', "'"), position):
         line, end = _line(text, position)
-        return interpolate(line.partition(" #")[0].rstrip(), variables, unset), end
+        return interpolate(line.partition(" #")[0].rstrip(), variables, usage), end
     quoted = _QUOTED.match(text, position)
     if quoted is None:
         raise ValueError("a quotation mark is not closed")
     if quoted[1] == "'":
         return quoted[2].replace("\\'", "'"), quoted.end()
     plain = _ESCAPE.sub(lambda match: _ESCAPES.get(match[1], match[0]), quoted[2])
-    return interpolate(plain, variables, unset), quoted.end()
+    return interpolate(plain, variables, usage), quoted.end()

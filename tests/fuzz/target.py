@@ -16,7 +16,7 @@ from tests import ROOT
 NAMES = (
     *("cel", "protobuf", "spdy", "cron", "compose", "yaml", "http", "http2", "packs", "oidc", "application"),
     *("dockerfile", "dockerignore", "starter", "coolify", "compose_settings", "traefik_rule", "traefik_config"),
-    *("times", "kernel", "wal", "sql_dump"),
+    *("times", "kernel", "wal", "sql_dump", "env_file", "request_log", "bucket_listing"),
 )
 OVER_BUDGET = "over-budget"
 _ABORT_AFTER_BUDGETS = 3

@@ -17,7 +17,7 @@ from orchestr8.compose.coolify.generated import GENERATED, SIGNING_KEY
 from orchestr8.compose.coolify.sites import SITE, Services, TemplateSite, find_sites
 from orchestr8.compose.objects import Object
 from orchestr8.compose.shapes import long_form
-from orchestr8.compose.variables import interpolate
+from orchestr8.compose.variables import VariableUsage, interpolate
 
 MARKER = re.compile(r"@@(SERVICE_\w+)@@")
 REFERENCE = re.compile(r"\$\{?(\w+)", re.ASCII)
@@ -64,10 +64,11 @@ def translate(
         service.pop("exclude_from_hc", None)
         variables.setdefault(f"SERVICE_NAME_{re.sub('[-.]', '_', name).upper()}", name)
     # The first default of a variable applies everywhere. Only a declared template means a default by `:?`.
+    usage = VariableUsage()
     environments = _strings([service.get("environment") for _, service in services])
     for name, operator, default in (found for each in environments for found in _DEFAULT.findall(each)):
         if name not in variables and (operator == "-" or is_declared):
-            variables[name] = long_form(default, lambda each: interpolate(each, variables, set()), name)
+            variables[name] = long_form(default, lambda each: interpolate(each, variables, usage), name)
     return template, variables
 
 

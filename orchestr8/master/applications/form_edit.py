@@ -26,7 +26,7 @@ from orchestr8.applications.spec import differing_fields, synchronized
 from orchestr8.applications.spec_edits import edit_problems
 from orchestr8.applications.unshown_options import UnshownOptions
 from orchestr8.compose.objects import ingress_name
-from orchestr8.compose.variables import parse_env_file
+from orchestr8.compose.variables import VariableUsage, parse_env_file
 from orchestr8.errors import BadRequest, Cause, Conflict, Invalid, NotFound, Orchestr8Error
 from orchestr8.master.access.operation_requests import ACTING_FORM
 from orchestr8.master.apiserver.deps import ApiDeps
@@ -150,10 +150,10 @@ class FormEdit:
 
     def _read_env_file(self) -> dict[str, str]:
         try:
-            found = parse_env_file(self._form.env_file.replace("\r\n", "\n"), {}, unset := set[str]())
+            found = parse_env_file(self._form.env_file.replace("\r\n", "\n"), {}, usage := VariableUsage())
         except ValueError as error:
             _refuse(Cause("envFile", str(error)))
-        if unset:  # the name is not shown, because it may be the rest of a password
+        if usage.unset:  # the name is not shown, because it may be the rest of a password
             _refuse(Cause("envFile", "a $NAME refers to no variable: put a value with a literal $ in single quotes"))
         return found
 

@@ -16,7 +16,7 @@ from orchestr8.applications.objects import Document
 from orchestr8.applications.origin import DEPLOYED_FROM
 from orchestr8.applications.plan import Removal
 from orchestr8.compose.objects import label_value
-from orchestr8.compose.variables import format_env_file, parse_env_file
+from orchestr8.compose.variables import VariableUsage, format_env_file, parse_env_file
 from orchestr8.errors import BadRequest, NotFound
 from orchestr8.master.applications.requester import RequesterApi
 
@@ -48,7 +48,7 @@ async def read_pasted(api: RequesterApi, source: ApplicationSource) -> PastedFil
         raise NotFound(f"secret {name}, which held the Compose file, is gone: paste the file again")
     try:
         text, variables = (base64.b64decode(data.get(each, "")).decode() for each in (_FILE, _VARIABLES))
-        return PastedFile(text, parse_env_file(variables, {}, set()))
+        return PastedFile(text, parse_env_file(variables, {}, VariableUsage()))
     except ValueError as error:
         raise BadRequest(f"secret {name} is damaged ({error}): paste the Compose file again") from error
 

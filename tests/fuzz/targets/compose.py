@@ -20,9 +20,9 @@ _VARIABLES = {"A": "1", "EMPTY": ""}
 def run(data: bytes) -> None:
     text = data.decode(errors="replace")
     with suppress(ValueError):
-        variables.interpolate(text, _VARIABLES, set())
+        variables.interpolate(text, _VARIABLES, variables.VariableUsage())
     with suppress(ValueError):
-        variables.parse_env_file(text, _VARIABLES, set())
+        variables.parse_env_file(text, _VARIABLES, variables.VariableUsage())
     with suppress(YamlError, shapes.KeyProblem):
         for document in yaml_file.documents(text):
             model = shapes.long_form(document.value, keys.FILE)
@@ -40,7 +40,7 @@ def _seeds() -> Iterator[bytes]:
                     yield yaml.safe_dump({section: {"s": {key: value}}}, default_flow_style=True).encode()
 
 
-# Only the command line reads Compose files, so a slow file delays only the user who runs the command.
+# Masters read Compose files only in a child process with a CPU limit, so a slow file delays only its own release.
 TARGET = Target(
     run,
     _seeds,

@@ -48,6 +48,6 @@ TARGET = Target(
     run,
     seeds=lambda: _SEEDS,
     max_bytes=64 * limits.KIB,
-    budget_seconds=1.0,
+    budget_seconds=3.0,  # 32,000 statements of one character take 2 s, and the time is proportional to their number
     words=(b"\\connect a\n", b"\\.\n", b"\r\n", b"$$", b"/*", b"*/", b"--", b" RENAME ", b"ROLLBACK;", b"\xef\xbb\xbf"),
 )

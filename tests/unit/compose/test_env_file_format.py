@@ -5,7 +5,7 @@ import random
 import pytest
 
 from orchestr8.compose.pasted import load_pasted
-from orchestr8.compose.variables import format_env_file, parse_env_file
+from orchestr8.compose.variables import VariableUsage, format_env_file, parse_env_file
 from orchestr8.errors import BadRequest
 
 PIECES = ("$", "$$", "${A}", "$(A)", "\\", "\\n", "\\$", '"', "'", "\n", "\r", "\r\n", "\t", " #", " ", "a", "é", "=")
@@ -15,7 +15,7 @@ def test_values_reach_the_service_unchanged():
     chance = random.Random(0)
     variables = {f"V{number}": "".join(chance.choices(PIECES, k=number % 7)) for number in range(300)}
     text = format_env_file(variables)
-    assert parse_env_file(text, {}, set()) == variables
+    assert parse_env_file(text, {}, VariableUsage()) == variables
     project = load_pasted("shop", f"services: {{web: {{image: web, environment: {list(variables)}}}}}", text)
     assert project.services["web"]["environment"] == variables
 

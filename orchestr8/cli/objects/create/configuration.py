@@ -223,9 +223,9 @@ def _read_env_file(path: str) -> Iterator[tuple[str, str]]:
 
 
 def _read_as_in_compose(text: str) -> dict[str, str] | None:
-    from orchestr8.compose.variables import parse_env_file
+    from orchestr8.compose.variables import VariableUsage, parse_env_file
 
     try:
-        return parse_env_file(text, os.environ, set())
+        return parse_env_file(text, os.environ, VariableUsage())
     except ValueError:
         return None
