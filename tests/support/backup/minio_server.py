@@ -9,9 +9,11 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 import urllib3
 from minio import Minio, MinioAdmin
 from minio.credentials import StaticProvider
+from minio.error import MinioAdminException
 from minio.versioningconfig import ENABLED, VersioningConfig
 
 from tests import ROOT
+from tests.cluster.api import until
 from tests.cluster.lab.inside import entered
 from tests.support.backup.servers import Server
 
@@ -51,9 +53,18 @@ class MinioServer(Server):
         with self._network(), urllib3.PoolManager(retries=retries, timeout=60) as pool:
             root = StaticProvider("root", self._root_password)
             admin = MinioAdmin(endpoint=f"{self.ip}:{self.port}", credentials=root, secure=False, http_client=pool)
-            admin.policy_add(name, policy={"Version": "2012-10-17", "Statement": statements})
-            admin.user_add(name, secret)
-            admin.policy_set(name, user=name)
+
+            def add_user() -> MinioAdminException | None:
+                """Just after its start, MinIO loads its users and policies, and forgets those added meanwhile."""
+                try:
+                    admin.policy_add(name, policy={"Version": "2012-10-17", "Statement": statements})
+                    admin.user_add(name, secret)
+                    admin.policy_set(name, user=name)
+                except MinioAdminException as error:
+                    return error
+                return None
+
+            until("MinIO has the user", add_user, holds=lambda error: error is None)
         return {"AWS_ACCESS_KEY_ID": name, "AWS_SECRET_ACCESS_KEY": secret}
 
     @contextmanager
