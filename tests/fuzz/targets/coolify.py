@@ -22,6 +22,7 @@ _SEEDS = (
     b"healthcheck: {test: [CMD, a, $SERVICE_USER_A, 'localhost:81']}\n  environment: [SERVICE_URL_A]",
     b"volumes: ['data:/a', './b:/b:ro', {type: bind, source: ./c, target: /c, is_directory: true}]",
     b"volumes: [{type: bind, source: ./a, target: /a, content: $SERVICE_USER_A}]",
+    b"command: a $UNSET",
     b"command: a $SERVICE_BASE64_A\n  exclude_from_hc: true\nx-coolify: true",
 )
 
@@ -39,6 +40,7 @@ def run(data: bytes) -> None:
     given = project.template.secrets if project.template else {}
     secrets = {each["metadata"]["name"] for each in new_secrets("notes", given, {}, b"seed")}
     assert len(secrets) == len(given)
+    secrets |= {each["metadata"]["name"] for each in converted.objects if each["kind"] == "Secret"}
     for variable in (each for container in converted.containers.values() for each in container.get("env", ())):
         if reference := variable.get("valueFrom", {}).get("secretKeyRef"):
             assert reference["name"] in secrets
