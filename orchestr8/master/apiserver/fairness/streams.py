@@ -85,6 +85,8 @@ class StreamReauthorizer:
             if stream.error is not None and report_end is not None:
                 with trio.move_on_after(_REPORT_SECONDS):
                     await report_end(stream.error)
+            elif stream.error is not None and not isinstance(response, SocketResponse):
+                raise stream.error  # this breaks the response off, so that it does not look complete
 
         return msgspec.structs.replace(response, run=bounded)
 

@@ -2,12 +2,14 @@
 
 import json
 import math
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from urllib.parse import urlencode
 
+import pytest
 import trio
 
 from orchestr8 import limits
+from orchestr8.errors import Unauthenticated
 from orchestr8.master.apiserver.fairness.streams import RECHECK_SECONDS
 from orchestr8.problems import Problem, RecentStatus, by_id
 from tests.support.dashboard.masters import ROOT, SESSION, certificate, let_edit, log_in, masters
@@ -31,7 +33,7 @@ async def stream(api, browser, *watches):
             sender.send_nowait((name.removeprefix("event: "), json.loads(value.removeprefix("data: "))))
 
     async def run():
-        with sender:
+        with sender, suppress(Unauthenticated):
             await response.run(send)
 
     async def next_event(wanted):
@@ -60,7 +62,11 @@ async def test_each_watch_is_authorized_separately_and_resumes_from_its_revision
         assert missed["event"]["object"]["data"] == {"a": "x\n\ndata: y\r"}
         await m1.request("DELETE", binding)
         with trio.fail_after(RECHECK_SECONDS + 1):
-            assert await next_event("never") is None
+            ended = await next_event("watch")
+        assert (ended["index"], ended["event"]["object"]["code"]) == (missed["index"], 403)
+        await m1.request("POST", OWN, {"metadata": {"name": "later"}})
+        with trio.move_on_after(RECHECK_SECONDS):
+            pytest.fail(f"the watch is still open: {await next_event('watch')}")
 
 
 async def test_pulse_reports_the_quorum_and_logout_closes_the_stream(autojump_clock):

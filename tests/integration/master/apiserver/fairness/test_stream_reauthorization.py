@@ -14,7 +14,7 @@ from trio.testing import MockClock
 from orchestr8.api.core.service_account import ServiceAccount
 from orchestr8.api.meta import ObjectMeta
 from orchestr8.api.pods.pod import Container, ContainerStatus, Pod, PodSpec, PodStatus
-from orchestr8.errors import Unauthenticated
+from orchestr8.errors import Forbidden, Unauthenticated
 from orchestr8.master.access.identity import Identity
 from orchestr8.master.access.service_accounts import verify_token
 from orchestr8.master.apiserver.fairness import streams
@@ -63,7 +63,11 @@ async def opened(api: Api, nursery: trio.Nursery, what: tuple[str, str, dict[str
     stream, socket = Opened(), FakeSocket()
 
     async def run() -> None:
-        await answer.run(socket.send if "upgrade" not in headers else socket)
+        if "upgrade" in headers:
+            await answer.run(socket)
+        else:
+            with pytest.raises(Forbidden):  # without an error, the transport would complete the response
+                await answer.run(socket.send)
         stream.ended.set()
 
     nursery.start_soon(run)
