@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import datetime as dt
 import itertools
 import sys
 import threading
@@ -28,6 +29,7 @@ from orchestr8.util.terminal_text import program_output
 
 MAX_LOG_STREAMS = 20
 _POLL_SECONDS = 0.3
+_USUAL_START = dt.timedelta(seconds=20)
 _CONTAINER_OPTIONS = ("of", "container", "all_containers", "previous", "level", "deleted", "limit_bytes", "prefix")
 
 
@@ -121,7 +123,10 @@ def logs(
     search = {name: options[name] for name in ("match", "level", "deleted") if options[name]}
     deadline = cluster.clock.monotonic_seconds() + duration_seconds(pod_timeout)
     choice, pods = _select_pods(cluster, what, selector, deleted=options["deleted"])
-    while pods is not None and _are_starting(pods) and cluster.clock.monotonic_seconds() < deadline:
+    while pods is not None and (
+        _are_just_created(pods, cluster.clock.now())
+        or (_are_starting(pods) and cluster.clock.monotonic_seconds() < deadline)
+    ):
         cluster.clock.sleep(_POLL_SECONDS)
         choice, pods = _select_pods(cluster, what, selector, deleted=options["deleted"])
     if pods == [] and what and _is_asleep(cluster, what):
@@ -186,6 +191,23 @@ def _are_starting(pods: list[Pod]) -> bool:
     """Return whether it is worth waiting: no pod has started, or a scheduled pod is about to start."""
     pending = [pod for pod in pods if (pod.get("status") or {}).get("phase", "Pending") == "Pending"]
     return len(pending) == len(pods) or any(pod["spec"].get("nodeName") for pod in pending)
+
+
+def _are_just_created(pods: list[Pod], now: dt.datetime) -> bool:
+    """Return whether all pods are new, and nothing is known to keep their first containers from starting."""
+
+    def is_just_created(pod: Pod) -> bool:
+        status = pod.get("status") or {}
+        first = (status.get("initContainerStatuses") or status.get("containerStatuses") or [{}])[0]
+        waiting = first.get("state", {"waiting": {}}).get("waiting")
+        return (
+            status.get("phase", "Pending") == "Pending"
+            and abs(now - dt.datetime.fromisoformat(pod["metadata"]["creationTimestamp"])) < _USUAL_START
+            and (waiting is not None and waiting.get("reason") in (None, "ContainerCreating", "PodInitializing"))
+            and not any(each.get("reason") == "Unschedulable" for each in status.get("conditions") or ())
+        )
+
+    return bool(pods) and all(map(is_just_created, pods))
 
 
 def _without_replaced_pods(

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import datetime as dt
 from contextlib import asynccontextmanager
 from functools import partial
 
+import pytest
 import trio
 from click.testing import CliRunner
 from structlog.testing import capture_logs
@@ -53,10 +55,28 @@ async def test_logs_and_usage_history_end_to_end(tmp_path):
         assert (await cli("top pods --since 25h")).exit_code == 2
 
 
-def test_logs_waits_for_a_starting_pod_only_with_a_timeout(cli, monkeypatch):
-    path = "/api/v1/namespaces/default/pods/web"
-    pod = {"kind": "Pod", "metadata": {"name": "web"}, "spec": {"nodeName": "w1", "containers": [{"name": "main"}]}}
-    cli.api.put(path, {**pod, "status": {"phase": "Pending"}})
+def waiting(reason, field="containerStatuses"):
+    return {field: [{"state": {"waiting": {"reason": reason}}}]}
+
+
+@pytest.mark.parametrize(
+    ("age_seconds", "status", "options", "waits"),
+    [
+        (0, {}, "", True),
+        (0, waiting("ContainerCreating"), "", True),
+        (0, waiting("PodInitializing", "initContainerStatuses"), "", True),
+        (0, waiting("ErrImagePull"), "", False),
+        (0, {"conditions": [{"type": "PodScheduled", "reason": "Unschedulable"}]}, "", False),
+        (0, {"initContainerStatuses": [{"state": {"running": {}}}]}, "", False),
+        (60, waiting("ContainerCreating"), "", False),
+        (60, waiting("ErrImagePull"), "--pod-running-timeout 1h", True),
+    ],
+)
+def test_logs_waits_for_a_pod_that_is_about_to_start(cli, monkeypatch, age_seconds, status, options, waits):
+    path, created = "/api/v1/namespaces/default/pods/web", dt.datetime.now(dt.UTC) - dt.timedelta(seconds=age_seconds)
+    metadata = {"name": "web", "creationTimestamp": created.isoformat()}
+    pod = {"kind": "Pod", "metadata": metadata, "spec": {"nodeName": "w1", "containers": [{"name": "main"}]}}
+    cli.api.put(path, {**pod, "status": {"phase": "Pending", **status}})
     cli.api.canned[("GET", f"{path}/log")] = (400, b"waiting to start")
 
     def ends(_):
@@ -64,8 +84,8 @@ def test_logs_waits_for_a_starting_pod_only_with_a_timeout(cli, monkeypatch):
         cli.api.canned[("GET", f"{path}/log")] = (200, b"done\n")
 
     monkeypatch.setattr("time.sleep", ends)
-    assert cli("logs web").exit_code != 0
-    assert cli("logs web --pod-running-timeout 1h").stdout == "done\n"
+    result = cli(f"logs web {options}")
+    assert (result.exit_code == 0, result.stdout) == (waits, "done\n" * waits)
 
 
 def test_sparkline_distinguishes_zero_from_missing_data():
