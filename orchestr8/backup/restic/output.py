@@ -83,7 +83,7 @@ class Diagnostics:
         self.has_unreadable_files = False
         self.has_unreadable_snapshots = False
         self.is_retrying = False
-        self._has_invalid_certificate = False
+        self._has_invalid_certificate = self._lacks_bucket = False
 
     def add(self, line: bytes) -> None:
         message = parse_message(line)
@@ -107,6 +107,7 @@ class Diagnostics:
         elif "returned error, retrying after" in text:
             self.is_retrying = True
             self._has_invalid_certificate |= "tls: failed to verify certificate" in text
+            self._lacks_bucket |= "The specified bucket does not exist" in text
         elif "operation successful after" in text:
             self.is_retrying = False
             return
@@ -122,7 +123,7 @@ class Diagnostics:
     @property
     def is_hopeless(self) -> bool:
         """Return whether the run can no longer succeed, although restic would continue or retry."""
-        return self.has_unreadable_files or self._has_invalid_certificate
+        return self.has_unreadable_files or self._has_invalid_certificate or self._lacks_bucket
 
     @property
     def details(self) -> str:
@@ -137,6 +138,8 @@ class Diagnostics:
                 f"the backup target's certificate is not valid: {self.details}. Check the endpoint's name, and add the "
                 f"certificate of a private CA to the Secret as {CA_CERTIFICATE}"
             )
+        if self._lacks_bucket:
+            return ResticFailed("the bucket does not exist, so check its name in the backup target's address")
         if exit_code in (0, _EXIT_INCOMPLETE):
             return None
         # restic prints this count only after it has restored everything else.

@@ -17,6 +17,7 @@ from orchestr8.backup.restic import process
 from orchestr8.backup.restic.messages import Repository
 from orchestr8.backup.restic.output import ResticFailed
 from tests import ROOT
+from tests.support.backup.minio_server import MinioServer
 from tests.support.backup.node import VOLUME, BackupNode
 from tests.support.backup.servers import RESTIC, Garage
 
@@ -232,6 +233,15 @@ async def test_mistyped_bucket_is_named_as_the_cause(tmp_path: Path, garage: Gar
             credentials=garage.credentials,
         )
         node = BackupNode(tmp_path, repository)
+        await node.files()
+        with pytest.raises(ResticFailed, match="the bucket does not exist, so check its name"):
+            await node.back_up()
+
+
+async def test_mistyped_bucket_is_not_retried_if_the_address_has_no_region(tmp_path: Path) -> None:
+    with MinioServer(tmp_path / "minio") as minio:
+        address = minio.address_of("home", "mistyped")
+        node = BackupNode(tmp_path, Repository(address=address, path="v", password="p4", credentials=minio.credentials))
         await node.files()
         with pytest.raises(ResticFailed, match="the bucket does not exist, so check its name"):
             await node.back_up()
