@@ -116,7 +116,7 @@ _GROUPS: dict[str, dict[str, tuple[str, str]]] = {
     "Access": {
         "login": ("access.login.command", "Log in to a cluster with single sign-on"),
         "logout": ("access.login.command", "Delete the tokens that `login` saved"),
-        "kubeconfig": ("access.kubeconfig", "Create a kubeconfig for a user (run on a master)"),
+        "kubeconfig": ("access.kubeconfig", "Create a kubeconfig for a user"),
         "auth": ("access.auth", "Check permissions and configure single sign-on"),
         "certificate": ("access.certificates.command", "Approve requests, rotate the CA and revoke access"),
         "secrets": ("access.secrets", "Rotate the keys that encrypt cluster state on disk"),

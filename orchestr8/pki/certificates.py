@@ -88,6 +88,12 @@ def person(name: str, groups: Iterable[str] = ()) -> CertificateSubject:
     return CertificateSubject(name, "", life=PERSON_LIFE, groups=tuple(dict.fromkeys(groups)))
 
 
+def request_for_user(key: PrivateKey, subject: CertificateSubject) -> bytes:
+    """Return a PEM request for a CertificateSigningRequest."""
+    request = x509.CertificateSigningRequestBuilder().subject_name(_name(subject)).sign(key, hashes.SHA256())
+    return request.public_bytes(serialization.Encoding.PEM)
+
+
 def issue(authority: Authority, public_key: PublicKey, subject: CertificateSubject, now: dt.datetime) -> bytes:
     """Return a PEM certificate for ``public_key``. It is backdated by an hour and never outlives its CA."""
     usages = [ExtendedKeyUsageOID.CLIENT_AUTH] if subject.connects else []

@@ -1,32 +1,37 @@
-"""The `kubeconfig` command, which issues a kubeconfig with the local master's CA."""
+"""The `kubeconfig` command, which issues a kubeconfig with the local master's CA, or else through the API."""
 
 from __future__ import annotations
 
 import re
 import shlex
+from contextlib import ExitStack, closing
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import click
 
 from orchestr8.cli.access.local_master import (
     kubeconfig_document,
     kubeconfig_hints,
+    local_api,
     local_authorities,
     local_master_settings,
-    new_administrator,
-    new_developer,
-    record_issued,
 )
 from orchestr8.cli.options.arguments import option_value
+from orchestr8.cli.options.cluster import open_chosen_cluster
 from orchestr8.cli.output.failures import Failure, reporting_errors
 from orchestr8.cli.output.wrapping import echo
 from orchestr8.client.access import default_kubeconfig
+from orchestr8.errors import ConfigError
+
+if TYPE_CHECKING:
+    from orchestr8.config import MasterSettings
 
 
 @click.command(
     epilog="""\b
-Examples (on a master, as root):
-  orchestr8 kubeconfig -o ~/.kube/config       # For this host and emergencies; needs no role binding
+Examples:
+  orchestr8 kubeconfig -o ~/.kube/config       # For root on a master, and for emergencies
   orchestr8 kubeconfig --admin jo -o jo.yaml   # For an administrator whose access you can revoke
   orchestr8 kubeconfig --developer jo -n shop  # For a user who deploys and rewinds in one namespace
   orchestr8 kubeconfig --viewer jo > jo.yaml   # For a user with read-only access
@@ -75,9 +80,10 @@ def kubeconfig(
     data_dir: Path | None,
     config: Path | None,
 ) -> None:
-    """Create a kubeconfig for a user (run on a master)."""
+    """Create a kubeconfig for a user."""
     import yaml
 
+    from orchestr8.cli.access import certificate_users as users
     from orchestr8.pki import certificates, kubeconfig_file
 
     if len([each for each in (admin, developer, viewer, user) if each]) > 1 or (groups and not user):
@@ -88,33 +94,54 @@ def kubeconfig(
         raise click.UsageError(f"--namespace {namespace!r} is invalid: use up to 63 lower-case letters, digits and '-'")
     if developer is not None and not (developer and namespace):
         raise click.UsageError("--developer needs a name and a namespace, as in: --developer jo -n shop")
-    with reporting_errors(api_hints=False):
-        settings = local_master_settings(config, data_dir)
+    with reporting_errors(api_hints=False), ExitStack() as cleanup:
+        settings = _find_master(config, data_dir, is_required=not (admin or developer or viewer or user))
         if file is not None and not force and _has_content(file) and not kubeconfig_file.is_users_own(file):
             raise Failure(f"{file} already exists", "choose another file, or overwrite it with --force", exit_code=4)
-        subject = certificates.viewer(viewer) if viewer else certificates.person(user, groups) if user else None
-        if admin:
-            subject = new_administrator(settings, admin)
-        if developer and namespace:
-            subject = new_developer(settings, developer, namespace)
+        if settings is None:
+            api = (cluster := cleanup.enter_context(closing(open_chosen_cluster()))).api
+        else:
+            api = cleanup.enter_context(local_api(settings))
+        subject = users.new_administrator(admin) if admin else certificates.viewer(viewer) if viewer else None
+        if name := developer or user:
+            subject = certificates.person(name, groups)
         is_own = file is not None and file.resolve() == default_kubeconfig().resolve()
-        document = kubeconfig_document(settings, subject, servers, for_this_host=is_own)
+        if settings is None:
+            assert subject is not None
+            document = users.request_kubeconfig(cluster, subject, servers)
+        else:
+            document = kubeconfig_document(settings, subject, servers, for_this_host=is_own)
+        # The bindings come last, so that a caller who may not issue certificates changes nothing.
+        if admin and subject:
+            users.bind_administrator(api, subject)
+        if developer and namespace:
+            users.bind_developer(api, developer, namespace)
         if namespace:
             for entry in document["contexts"]:
                 entry["context"]["namespace"] = namespace
         if subject is not None:
-            record_issued(settings, document)
+            users.record_issued(api, document)
             echo(f"To revoke this access:  orchestr8 certificate revoke {shlex.quote(subject.name)}", err=True)
         elif not is_own:
             echo("This is root's kubeconfig. For another user:  orchestr8 kubeconfig --admin NAME", err=True)
         if file is None:
             click.echo(yaml.safe_dump(document, sort_keys=False), nl=False)
             return
-        added = kubeconfig_file.merge_into_file(
-            file, document, overwrite=force, lineage=local_authorities(settings).lineage
-        )
+        lineage = local_authorities(settings).lineage if settings else ()
+        added = kubeconfig_file.merge_into_file(file, document, overwrite=force, lineage=lineage)
     for line in kubeconfig_hints(added, default_kubeconfig()):
         echo(line, err=True)
+
+
+def _find_master(config: Path | None, data_dir: Path | None, *, is_required: bool) -> MasterSettings | None:
+    """Return the settings of this host's master, or None if this user has no access to a CA here."""
+    try:
+        local_authorities(settings := local_master_settings(config, data_dir))
+    except (ConfigError, PermissionError):
+        if is_required or config or data_dir:
+            raise
+        return None
+    return settings
 
 
 def _has_content(file: Path) -> bool:

@@ -5,18 +5,16 @@ from __future__ import annotations
 import base64
 import dataclasses
 import datetime as dt
-import secrets
 import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
-from urllib.parse import quote
 
 import click
 from click.core import ParameterSource
 
-from orchestr8.errors import ConfigError, NotFound, Orchestr8Error, Unavailable
+from orchestr8.errors import ConfigError, Orchestr8Error
 
 if TYPE_CHECKING:
     from orchestr8.cli.transport.cluster import Cluster
@@ -32,7 +30,6 @@ ROOT_USER = "kubernetes-admin"  # the user of `orchestr8 kubeconfig` without opt
 # lifetime of the certificate that commands use to call the local master
 _LOCAL_CERTIFICATE_LIFETIME = dt.timedelta(hours=1)
 _SETTINGS = "/apis/orchestr8.io/v1/clustersettings/cluster"
-_BINDINGS = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings"
 
 
 def local_master_settings(config: Path | None, data_dir: Path | None) -> MasterSettings:
@@ -98,7 +95,7 @@ def _shared_url(settings: MasterSettings, *, for_this_host: bool) -> str:
     from orchestr8.pki.kubeconfig import server_url
 
     try:
-        with _api(settings) as api:
+        with local_api(settings) as api:
             stored = api.get(f"{_SETTINGS}?resourceVersion=0")  # works without a quorum
     except Orchestr8Error:
         return ""
@@ -108,13 +105,6 @@ def _shared_url(settings: MasterSettings, *, for_this_host: bool) -> str:
     else:
         host = "" if for_this_host else next(iter(spec.get("names") or ()), "")
     return server_url(host, settings.master.api_port) if host else ""
-
-
-def record_issued(settings: MasterSettings, document: dict[str, Any]) -> None:
-    """Record a kubeconfig's user in the cluster, so that a CA rotation can list them. Errors are ignored."""
-    certificate_pem = _client_data(document, "certificate")
-    with suppress(Orchestr8Error), _api(settings) as api:
-        api.request("POST", f"{CERTIFICATES}/issued", {"certificate": certificate_pem.decode()})
 
 
 def renew_own_kubeconfig(cluster: Cluster) -> Path | None:
@@ -145,7 +135,7 @@ def renew_own_kubeconfig(cluster: Cluster) -> Path | None:
             document = kubeconfig.with_master_contexts(document, masters)
             path = next(each for each in cluster.paths if each.exists())
             added = kubeconfig_file.merge_into_file(path, document, lineage=authorities.lineage)
-            certificate_pem, key_pem = _client_data(document, "certificate"), _client_data(document, "key")
+            certificate_pem, key_pem = client_data(document, "certificate"), client_data(document, "key")
             cluster.access = dataclasses.replace(
                 access, ca_pem=authorities.bundle_pem, certificate_pem=certificate_pem, key_pem=key_pem
             )
@@ -155,7 +145,7 @@ def renew_own_kubeconfig(cluster: Cluster) -> Path | None:
     return None
 
 
-def _client_data(document: dict[str, Any], field: str) -> bytes:
+def client_data(document: dict[str, Any], field: str) -> bytes:
     return base64.b64decode(document["users"][0]["user"][f"client-{field}-data"])
 
 
@@ -179,7 +169,7 @@ def _current_members(settings: MasterSettings) -> dict[str, str]:
     from orchestr8.cli.transport.cluster import MASTERS_PATH, joined_masters
 
     try:
-        with _api(settings) as api:
+        with local_api(settings) as api:
             masters = api.get(MASTERS_PATH)["masters"]
     except Orchestr8Error:
         return {}
@@ -187,7 +177,7 @@ def _current_members(settings: MasterSettings) -> dict[str, str]:
 
 
 @contextmanager
-def _api(settings: MasterSettings) -> Iterator[ApiClient]:
+def local_api(settings: MasterSettings) -> Iterator[ApiClient]:
     """Open a connection to this host's master as the administrator."""
     from orchestr8.cli.transport.http import ApiClient
     from orchestr8.client.access import Access
@@ -209,56 +199,6 @@ def _api(settings: MasterSettings) -> Iterator[ApiClient]:
         yield api
     finally:
         api.close()
-
-
-def new_administrator(settings: MasterSettings, name: str) -> certificates.CertificateSubject:
-    """Bind a new administrator and return the certificate subject. Raises API errors.
-
-    The permissions come from a binding named after the user. Each certificate gets its own group, so that a later
-    certificate for the same user does not revive a revoked one.
-    """
-    from orchestr8.pki import certificates
-
-    group = f"orchestr8:admin:{secrets.token_hex(8)}"
-    subject = certificates.person(name, (group,))
-    path, binding = f"{_BINDINGS}/{quote(_administrator_binding(name), safe='')}", _administrator_binding(name)
-    member = {"kind": "Group", "apiGroup": "rbac.authorization.k8s.io", "name": group}
-    with _api(settings) as api:
-        try:
-            existing = api.get(path)
-        except Unavailable as error:
-            raise Unavailable(f"this host's master must be running: {error.message}") from error
-        except NotFound:
-            role = {"kind": "ClusterRole", "apiGroup": "rbac.authorization.k8s.io", "name": "cluster-admin"}
-            api.request("POST", _BINDINGS, {"metadata": {"name": binding}, "roleRef": role, "subjects": [member]})
-        else:
-            api.request("PUT", path, {**existing, "subjects": [*(existing.get("subjects") or ()), member]})
-    return subject
-
-
-def new_developer(settings: MasterSettings, name: str, namespace: str) -> certificates.CertificateSubject:
-    """Prepare the namespace, bind the developer unless that is done, and return the subject. Raises API errors."""
-    from orchestr8.api.access.rbac import DEVELOPER_ROLE, GROUP
-    from orchestr8.cli.objects.create.grants import prepare_grant
-    from orchestr8.pki import certificates
-
-    subject, path = certificates.person(name), f"/apis/{GROUP}/v1/namespaces/{namespace}/rolebindings"
-    role = {"kind": "ClusterRole", "apiGroup": GROUP, "name": DEVELOPER_ROLE}
-    member = {"kind": "User", "apiGroup": GROUP, "name": name}
-    binding = {"metadata": {"generateName": "developer-"}, "roleRef": role, "subjects": [member]}
-    with _api(settings) as api:
-        prepare_grant(api, namespace, binding)
-        if not any(
-            each["roleRef"] == role and member in (each.get("subjects") or ()) for each in api.get(path)["items"]
-        ):
-            api.request("POST", path, binding)
-    return subject
-
-
-def _administrator_binding(name: str) -> str:
-    from orchestr8.pki.certificates import ADMIN_BINDING_PREFIX
-
-    return ADMIN_BINDING_PREFIX + name
 
 
 def local_authorities(settings: MasterSettings) -> Authorities:

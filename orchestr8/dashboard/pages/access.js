@@ -38,7 +38,7 @@ export default async function (page) {
   const [roles, users] = await Promise.all([rolesSection(page), usersSection(page)]);
   const certificates = section(
     "Certificate users",
-    h("p", "For the command line, issue a kubeconfig as root on a master. This gives a developer a namespace:"),
+    h("p", "For the command line, issue a kubeconfig as an administrator. This gives a developer a namespace:"),
     command("orchestr8 kubeconfig --developer NAME -n NAMESPACE -o NAME.yaml"),
     h("p", "For any other role, issue a kubeconfig without permissions, and then grant the role here:"),
     command("orchestr8 kubeconfig --user NAME -o NAME.yaml"),

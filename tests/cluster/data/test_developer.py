@@ -31,8 +31,8 @@ class Developer:
         self._cluster, self._space, self._file = cluster, space, cluster.lab.directory / "jo.kubeconfig"
 
     def issue(self) -> None:
-        issued = self._cluster.masters[0].run([ORCHESTR8, "kubeconfig", "--developer=jo", "-n", self._space.name])
-        self._file.write_text(issued.stdout)
+        """The administrator is not on a master."""
+        self._file.write_text(self._cluster.cli("kubeconfig", "--developer=jo", "-n", self._space.name))
         self._file.chmod(0o600)
 
     def __call__(self, line: str, *, fails: bool = False) -> str:
@@ -86,6 +86,7 @@ def test_developer_uses_the_owners_login_without_seeing_it(
         owner.run("deploy", repository.url, "--secret=login", "--every=1h")
         for _ in range(2):
             jo.issue()
+        assert "forbidden" in jo("kubeconfig --developer kim -n " + space.name, fails=True)
         assert len(space.objects("RoleBinding")) == 1
 
         jo(f"deploy {repository.url} --previews cart")
