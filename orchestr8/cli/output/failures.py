@@ -160,7 +160,8 @@ def _list_hint(error: Orchestr8Error) -> str:
         return "the master may be older than this client: orchestr8 version"
     kind, separator, _ = error.message.partition(' "')
     is_kind = isinstance(error, NotFound) and separator and kind.replace(".", "").isalnum()
-    return f"list the existing objects: orchestr8 get {quote(kind)} -A" if is_kind else ""
+    plural = kind.removesuffix(".ops.orchestr8.io")  # another group's plural may be ambiguous
+    return f"list the existing objects: orchestr8 get {quote(plural)} -A" if is_kind else ""
 
 
 def file_failure(error: OSError) -> Failure:

@@ -92,7 +92,8 @@ def set_(cluster: Cluster, address: str, secret: str, take_over: bool, lock_days
         )
     echo(
         "Keep the recovery key, this address and the target's keys outside the cluster: you need them if every host "
-        "is lost.\nThe recovery key is in /var/lib/orchestr8/master/pki/recovery.key on each master.",
+        "is lost.\nThe recovery key is in /var/lib/orchestr8/master/pki/recovery.key on each master, and on the "
+        "dashboard's Storage page.",
         err=True,
     )
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from shlex import quote
 from typing import Any
 
 import click
@@ -77,6 +78,9 @@ def history(cluster: Cluster, what: tuple[str, ...], deleted: bool, revision: in
             for each in entries
         ]
         _print_table(["Revision", "Time", "Author", "Change", "Details"], rows, [] if is_own else entries)
+        if item is not None and is_own and item.resource.is_application:
+            timeline = f"orchestr8 timeline app/{quote(item.name)} -n {cluster.namespace}"
+            echo(f"\nRollbacks and changed values of variables are in the timeline: {timeline}", err=True)
 
 
 @click.command(

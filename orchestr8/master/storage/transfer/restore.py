@@ -186,8 +186,11 @@ class ClaimRestore:
         if params.at is not None:
             data = await self._choose_at(namespace, name, params.at)
             return data, describe_choice(data)
+        hint = f": see `orchestr8 volume list-backups {quote(name)} -n {namespace}`"
+        if not params.source_claim:
+            hint += ". For another claim's data, write --from NAMESPACE/CLAIM:ID"
         if params.source.startswith(POINT_PREFIX):
-            return await self._choose_point(namespace, name, params.source), ""
+            return await self._choose_point(namespace, name, params.source, hint), ""
         if reader is None:
             backups = await list_backups(view, deps.sessions, namespace, name, volume)
         else:
@@ -198,7 +201,9 @@ class ClaimRestore:
         claim = view.get(PersistentVolumeClaim, namespace, name)
         has_command = claim is not None and COMMAND in claim.metadata.annotations
         subject = f"the claim {params.source_claim}" if params.source_claim else "the claim"
-        backup = sources.choose_backup(backups, params.source, volume, has_command=has_command, subject=subject)
+        backup = sources.choose_backup(
+            backups, params.source, volume, has_command=has_command, subject=subject, hint=hint
+        )
         option = f"--from {quote(params.source_claim)}:" if params.source_claim else "--from "
         note = sources.check_earlier_volume(backups, backup, option) if params.source == LATEST else ""
         # After the loss of a host or a claim the user wants every write. Otherwise the WAL would repeat the mistake.
@@ -221,16 +226,13 @@ class ClaimRestore:
             raise NotFound(f"nothing can be restored as of {show_time(at, at)}: {versions.describe_earliest(at)}")
         return data
 
-    async def _choose_point(self, namespace: str, name: str, point: str) -> EarlierClaimData:
+    async def _choose_point(self, namespace: str, name: str, point: str, hint: str) -> EarlierClaimData:
         versions = (await read_versions(self._deps, namespace, [name]))[name]
         if (data := versions.at_point(point)) is not None:
             return data
         if versions.unread:
             raise Unavailable(f"cannot list the snapshots, so nothing was changed: {versions.unread}")
-        raise NotFound(
-            f'claim {name} has no restore point "{point[:80]}", which may have been deleted to make room. '
-            f"For its backups: orchestr8 volume list-backups {quote(name)} -n {namespace}"
-        )
+        raise NotFound(f'claim {name} has no restore point "{point[:80]}", or no longer has it{hint}')
 
     def _origin(self, params: RestoreParameters) -> tuple[str, str]:
         """Return the namespace and name of the claim whose backups are read."""

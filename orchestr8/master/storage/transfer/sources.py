@@ -9,7 +9,7 @@ from shlex import quote
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.trash_messages import data_uids
-from orchestr8.api.storage.volume import PersistentVolume, claim_arguments
+from orchestr8.api.storage.volume import PersistentVolume
 from orchestr8.api.validation import syntax
 from orchestr8.applications.databases.objects import DATABASE_LABEL, postgres_version_of
 from orchestr8.backup.restic.messages import BackupRecord
@@ -60,6 +60,7 @@ def choose_backup(
     *,
     has_command: bool = False,
     subject: str = "the claim",
+    hint: str = "",
 ) -> BackupRecord:
     """Return the named backup. The latest is the volume's own, or else that of an earlier claim of the same name.
 
@@ -72,8 +73,7 @@ def choose_backup(
         matches = [each for each in backups if each.id == source]
     if not matches:
         what = "no backups" if source == LATEST else f'no backup "{source}"'
-        arguments = claim_arguments(volume) if volume else "CLAIM -n NAMESPACE"
-        raise NotFound(f"{subject} has {what} in the target: see `orchestr8 volume list-backups {arguments}`")
+        raise NotFound(f"{subject} has {what} in the target{hint}")
     if source == LATEST and matches[-1].corrupt and not has_command:
         raise BadRequest(_describe_corrupt_latest(matches))
     return matches[-1]
