@@ -17,6 +17,7 @@ from orchestr8.api.custom.object import with_content
 from orchestr8.api.meta import ObjectMeta, with_metadata
 from orchestr8.api.operation import STORED_KIND, Operation, OperationRequester, OperationSpec
 from orchestr8.api.storage.backup_policy import COMMAND
+from orchestr8.errors import Forbidden
 from orchestr8.manifests.export import is_created_by_cluster
 from orchestr8.master.operations import controller
 from orchestr8.master.state.batches import put
@@ -321,7 +322,8 @@ async def test_permission_to_create_operations_is_enough_to_back_up_restore_and_
 
 async def test_following_ends_within_30_seconds_of_losing_the_permission(world, autojump_clock, nursery):
     async def follow():
-        await world.call("GET", "/orchestr8/v1/operations/default/mine", who=BOB)
+        with pytest.raises(Forbidden):
+            await world.call("GET", "/orchestr8/v1/operations/default/mine", who=BOB)
         ended.set()
 
     ended, world.nodes.copy_seconds = trio.Event(), 600
