@@ -59,7 +59,7 @@ def test_upgrade_rollback_rewind_and_old_backups(fleet, released):
             switch_to(fleet, program)
         check(fleet, preview)
         with fleet.writing():
-            steps.release_changes(fleet)
+            (release_with_last_version if program is released else steps.release_changes)(fleet)
         check(fleet, preview)
     assert [len(each.list_claims()) for each in fleet.applications] == [2, 2, 2]  # the bind mounts and the VOLUME too
 
@@ -75,6 +75,18 @@ def test_upgrade_rollback_rewind_and_old_backups(fleet, released):
         application.record.allow_loss(backup_began_at, backup_ended_at, kinds)
         application.record.expect_undone(backup_ended_at, time.time(), kinds)
     check(fleet, preview)
+
+
+def release_with_last_version(fleet):
+    """upgrade.md: it refuses the Compose project, which would otherwise return to the outdated bind directories."""
+    for application in (fleet["bakery"], fleet["blog"]):
+        application.edition += 1
+        application.release()
+    forge = fleet["forge"]
+    before = forge.list_containers()
+    with pytest.raises(AssertionError, match="exit code 9"):
+        forge.release()
+    assert forge.list_containers() == before
 
 
 def add_preview(bakery):
