@@ -45,15 +45,24 @@ def storage(plugin_cluster, here, tmp_path_factory):
 
 
 @pytest.fixture(scope="package")
-def export(plugin_cluster, tmp_path_factory):
-    """The directory of the class `nas`."""
-    path = tmp_path_factory.mktemp("export")
-    overlay = "mount -t overlay -o lowerdir=/usr/sbin,upperdir=/run/nfs/up,workdir=/run/nfs/work o /usr/sbin"
-    for host in plugin_cluster.workers:
-        host.write("/root/mount.nfs", _MOUNT_HELPER.format(export=path), 0o755)
-        host.run(["sh", "-c", f"mkdir -p /run/nfs/up /run/nfs/work && {overlay} && cp /root/mount.nfs /usr/sbin"])
+def nas_directory(plugin_cluster, tmp_path_factory):
+    _install_mount_helper(plugin_cluster, path := tmp_path_factory.mktemp("export"))
     plugin_cluster.cli("volume", "class", "add", "nas", "--nfs", f"NAS.example:{path}/")
     return path
+
+
+@pytest.fixture
+def export(cluster, nas_directory):
+    """The directory of the class `nas`. A host loses the helper when an earlier test cuts its power."""
+    _install_mount_helper(cluster, nas_directory)
+    return nas_directory
+
+
+def _install_mount_helper(cluster, path):
+    overlay = "mount -t overlay -o lowerdir=/usr/sbin,upperdir=/run/nfs/up,workdir=/run/nfs/work o /usr/sbin"
+    for host in (each for each in cluster.workers if each.run(["test", "-d", "/run/nfs"], check=False).returncode):
+        host.write("/root/mount.nfs", _MOUNT_HELPER.format(export=path), 0o755)
+        host.run(["sh", "-c", f"mkdir -p /run/nfs/up /run/nfs/work && {overlay} && cp /root/mount.nfs /usr/sbin"])
 
 
 @pytest.fixture
