@@ -21,6 +21,7 @@ from orchestr8.api.well_known import GROUP
 FETCHING, LOADED, FAILED = "Fetching", "Loaded", "Failed"
 # Annotations of a LoadedImage.
 PRIVATE_TO = "orchestr8.io/namespaces"  # the comma-separated namespaces that may use the image; all if it is absent
+FORMER_OWNERS = "orchestr8.io/deleted-namespaces"  # the UIDs of those that it belonged to, separated by spaces
 PUBLIC_LAYERS = "orchestr8.io/public-layers"  # the number of a private image's lowest layers that are not secret
 _EMPTY_LAYER_BYTES = 1024
 
@@ -84,6 +85,10 @@ class LoadedImage(Object, frozen=True, kw_only=True):
         """Return the namespaces that a private image belongs to, or None if the image is shared."""
         names = self.metadata.annotations.get(PRIVATE_TO)
         return None if names is None else frozenset(filter(None, map(str.strip, names.split(","))))
+
+    @property
+    def former_owners(self) -> frozenset[str]:
+        return frozenset(self.metadata.annotations.get(FORMER_OWNERS, "").split())
 
     def is_usable_in(self, namespace: str) -> bool:
         return (namespaces := self.namespaces) is None or namespace in namespaces

@@ -81,7 +81,7 @@ class Reader:
     """
 
     def __init__(self, may: Callable[[Attributes], bool], view: View, revisions: Ledger, subject: Key | None) -> None:
-        self._may = may
+        self.may = may
         self._view = view
         self._revisions = revisions
         self._subject = subject
@@ -90,7 +90,7 @@ class Reader:
 
     def sees(self, entry: HistoryEntry, names: KindNames | None = None) -> bool:
         key = entry.key
-        if (login := find_login_key(self._view, key)) and not self._may(
+        if (login := find_login_key(self._view, key)) and not self.may(
             required_permission("get", names_of(login.kind, self._view), login)
         ):
             return False  # these are the versions from before the login left the namespace
@@ -106,7 +106,7 @@ class Reader:
             ]
             if entry.is_event:
                 wanted.append(Attributes("list", "", "events", namespace=namespace if key.namespace else "default"))
-            self._allowed[cache_key] = all(map(self._may, wanted))
+            self._allowed[cache_key] = all(map(self.may, wanted))
         return self._allowed[cache_key]
 
     def may_have_data(self, entry: HistoryEntry) -> bool:
@@ -117,7 +117,7 @@ class Reader:
         name = entry.key.namespace
         if self._view.get(Namespace, "", name) is not None and not self.is_from_earlier_namespace(entry, name):
             return True
-        return self._may(Attributes("create", "", "persistentvolumeclaims"))
+        return self.may(Attributes("create", "", "persistentvolumeclaims"))
 
     def is_from_earlier_namespace(self, entry: HistoryEntry, name: str) -> bool:
         if name not in self._namespace_starts:

@@ -16,10 +16,12 @@ from orchestr8.api.access.rules import Attributes
 from orchestr8.api.application import STORED_KIND as APPLICATION_KIND
 from orchestr8.api.encoding import codec
 from orchestr8.api.patch import APPLY_PATCH, MERGE_PATCH
+from orchestr8.api.patch.merge import merge_patch
 from orchestr8.api.storage.claim import PersistentVolumeClaim
 from orchestr8.api.storage.host_directory import HOST_CLASS, HOST_DIRECTORY
 from orchestr8.api.storage.trash_messages import UNDELETE, UNDELETE_APPROVAL, TrashListRequest, TrashSurvey
 from orchestr8.api.storage.volume import PersistentVolume
+from orchestr8.applications.boundary import WORKLOAD_KINDS
 from orchestr8.errors import Conflict, NotFound
 from orchestr8.manifests import export
 from orchestr8.manifests.user_fields import Document, authored_part
@@ -29,6 +31,7 @@ from orchestr8.master.history.claim_data import RevertedClaim, replaced_claim_no
 from orchestr8.master.history.deleted_sources import SOURCE, Reverter, deleted_source, source_document, source_refusal
 from orchestr8.master.history.entry import CREATED, DELETED, HistoryEntry
 from orchestr8.master.history.ledger import MAX_REVISION, Ledger
+from orchestr8.master.history.namespace_images import image_patches, missing_image_notes
 from orchestr8.master.history.released_specs import is_deleted_application, released_version
 from orchestr8.master.history.rescue import without_deletion
 from orchestr8.master.sources import record as sources
@@ -191,6 +194,8 @@ async def plan_revert(
         await _add_contents(plan, revisions, view, reader, pause)
         contents = sorted(plan.steps[own_steps:], key=lambda step: export.apply_order(step.wanted))
         del plan.steps[own_steps:]
+        if key.kind == "Namespace":
+            contents[:0] = _return_images(plan, earlier, contents, view, reader)
         for step in contents:
             await pause(0)
             plan.steps.append(replace(step, waits=stored is None))
@@ -223,6 +228,23 @@ async def add_sources(
             key, shown = Key(SOURCE, namespace, source.name), source_document(source)
             waits = view.stored(*parent.key) is None
             plan.steps.append(RevertStep(key, _SOURCE_NAMES, "POST", None, shown, shown, waits=waits, source=source))
+
+
+def _return_images(
+    plan: RevertPlan, namespace: Document, contents: Sequence[RevertStep], view: View, reader: Reader
+) -> list[RevertStep]:
+    """Return the steps that give the namespace its private images back, and note those that it will lack."""
+    name, names = namespace["metadata"]["name"], names_of("LoadedImage", view)
+    steps, returned = [], []
+    for image, patch in image_patches(view, name, namespace["metadata"].get("uid", "")):
+        live, key = codec.to_builtins(image), Key("LoadedImage", "", image.metadata.name)
+        step = RevertStep(key, names, "PATCH", live, merge_patch(live, patch), patch, MERGE_PATCH)
+        if reader.may(step.right):
+            steps.append(step)
+            returned.append(image)
+    workloads = (each.wanted for each in contents if each.key.kind in WORKLOAD_KINDS)
+    plan.notes += missing_image_notes(view, name, workloads, returned)
+    return steps
 
 
 def _check_possible(key: Key, earlier: Document, view: View) -> None:

@@ -165,7 +165,7 @@ def _check_can_stop(api: RequesterApi, plan: RewindPlan) -> None:
 def _check_images(api: RequesterApi, change: Change) -> None:
     if change.body and change.key.kind in ("Deployment", "StatefulSet", "DaemonSet"):
         for image in (each.get("image", "") for each in change.body["spec"]["template"]["spec"]["containers"]):
-            if problem := missing_image_problem(api.view, image):
+            if problem := missing_image_problem(api.view, image, api.namespace):
                 raise Conflict(
                     f"nothing was changed: {label_of(change.key)} ran {image}, but {problem.cause}. Choose a later "
                     f"version, or run: {problem.remedy}"

@@ -110,7 +110,7 @@ class _RestartTrial:
         pods = self._pods_of(view, owner)
         for pod in (each for each in pods if self._is_new(each) and each.spec.node_name):
             for image in (each for each in _images_of(pod) if (pod.spec.node_name, each) not in self._images):
-                if problem := missing_image_problem(view, image, pod.spec.node_name or ""):
+                if problem := missing_image_problem(view, image, pod.metadata.namespace, pod.spec.node_name or ""):
                     yield f"the image {image} is missing: {problem.cause}. To fix it: {problem.remedy}"
         # Surplus replicas may have been pending or rejected all along.
         if sum(pod.is_ready for pod in pods) >= sum(pod.is_ready for pod in self._pods_of(trial.before, owner)):

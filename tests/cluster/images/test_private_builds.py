@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from orchestr8.api.images.builds import CONFINED_FEATURE
+from orchestr8.api.images.loaded_image import PRIVATE_TO
 from tests import ROOT
 from tests.cluster.api import NODES, Refused, is_live, until
 from tests.cluster.cluster import ORCHESTR8, Cluster
@@ -16,6 +17,8 @@ from tests.cluster.images.helpers import builder_of, fails_with, finish, pod_wit
 from tests.cluster.lab.lab import REGISTRY, REGISTRY_HOST
 from tests.cluster.lab.registry import WEB
 from tests.support import build_probe
+
+_IMAGES = "/apis/orchestr8.io/v1/loadedimages"
 
 
 @pytest.mark.cannot("get a capability on a node through a build")
@@ -60,6 +63,37 @@ def test_editor_deploys_an_image_that_only_the_namespace_can_use(cluster: Cluste
         (own,) = other.images()
         other.cli("image", "remove", own["spec"]["names"][0])
         assert not other.images()
+
+
+def test_only_a_revert_gives_a_deleted_namespace_its_images_back(cluster: Cluster) -> None:
+    def delete_namespace() -> str:
+        cluster.cli("delete", "namespace", name, timeout_seconds=300)
+        return cluster.cli("history", f"namespace/{name}").splitlines()[-1].split()[0]
+
+    with editor_of(cluster, name := "build-reverted") as editor:
+        (editor.source / "Dockerfile").write_text(f"FROM {WEB}\nRUN echo kept >/word\n")
+        editor.cli("deploy", str(editor.source))
+        (image,) = editor.images()
+        first = delete_namespace()
+
+        cluster.cli("create", "namespace", name)
+        cluster.cli("create", "deployment", "stranger", "-n", name, "--image", image["spec"]["names"][0])
+        until(
+            "the pull is refused",
+            lambda: cluster.cli("status", "-o", "json", check=False),
+            holds=lambda it: "was deleted" in it,
+            seconds=120,
+        )
+        delete_namespace()
+        assert "will NOT start" in cluster.cli("revert", f"namespace/{name}", "--yes")
+        assert (
+            name not in cluster.api.get(f"{_IMAGES}/{image['metadata']['name']}")["metadata"]["annotations"][PRIVATE_TO]
+        )
+        delete_namespace()
+
+        assert "will NOT start" not in cluster.cli("revert", f"namespace/{name}", f"--before={first}", "--yes")
+        cluster.cli("rollout", "status", "deployment/web", "-n", name, timeout_seconds=300)
+        assert editor.cli("exec", "deployment/web", "--", "cat", "/word") == "kept\n"
 
 
 def test_editors_build_obeys_the_quota_and_its_disk_limit(cluster: Cluster) -> None:

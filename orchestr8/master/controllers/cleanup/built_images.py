@@ -1,6 +1,7 @@
 """Delete finished build pods, and built images that no workload or revision has referred to for a week. Pure.
 
 A private image also stops belonging to a deleted namespace, so that a new namespace of that name does not get it.
+The image keeps the namespace's UID, for a revert of the deletion (history/namespace_images.py).
 Images that an operator loaded do not have the build label and are never deleted.
 """
 
@@ -15,9 +16,10 @@ from datetime import datetime, timedelta
 from orchestr8 import limits
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.images.builds import BUILD_LABEL, PAUSE_IMAGE, REQUESTED_AT
-from orchestr8.api.images.loaded_image import PRIVATE_TO, LoadedImage
+from orchestr8.api.images.loaded_image import FORMER_OWNERS, PRIVATE_TO, LoadedImage
 from orchestr8.api.meta import with_metadata
 from orchestr8.api.pods.pod import Pod
+from orchestr8.api.well_known import CLONE_OF
 from orchestr8.master.controllers import Moment
 from orchestr8.store.command import Key
 from orchestr8.store.plan import NOTHING, Plan, Remove, Update
@@ -91,7 +93,12 @@ def _without_deleted_namespaces(view: View, image: LoadedImage) -> LoadedImage |
     live = {name for name in image.namespaces or () if _is_live(view, name)}
     if image.namespaces is None or live == image.namespaces:
         return None
-    return with_metadata(image, annotations={**image.metadata.annotations, PRIVATE_TO: ",".join(sorted(live))})
+    annotations = {**image.metadata.annotations, PRIVATE_TO: ",".join(sorted(live))}
+    leaving = (each.metadata for name in image.namespaces - live if (each := view.get(Namespace, "", name)))
+    # Copies are left out, because an image outlives any number of previews.
+    if uids := image.former_owners | {each.uid for each in leaving if CLONE_OF not in each.annotations}:
+        annotations[FORMER_OWNERS] = " ".join(sorted(uids))
+    return with_metadata(image, annotations=annotations)
 
 
 def _is_live(view: View, name: str) -> bool:

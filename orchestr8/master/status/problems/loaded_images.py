@@ -57,13 +57,16 @@ def image_problem(view: View, image: LoadedImage) -> Problem | None:
     )
 
 
-def missing_image_problem(view: View, name: str, node: str = "") -> Problem | None:
-    """Return why no node, or not ``node``, can get a built or loaded image. Only a pull can tell for other images."""
+def missing_image_problem(view: View, name: str, namespace: str, node: str = "") -> Problem | None:
+    """Return why a pod cannot get a built or loaded image, on any node or on ``node``. Other images need a pull."""
     image = next((each for each in view.list(LoadedImage) if backups.is_named(each, name)), None)
     if image is None:
         if not _BUILT_NAME.fullmatch(name):
             return None
         cause, remedy = "the cluster no longer has this built image", _replacement(name)
+    elif not image.is_usable_in(namespace):
+        cause = "it is private to another namespace" if image.namespaces else "its namespace was deleted"
+        remedy = f"orchestr8 image share {quote(name)}  # lets every namespace use it; or build the image again here"
     elif backups.is_missing(view, image):
         return image_problem(view, image)
     elif failure := next((each for each in image.status.nodes if (each.node, each.state) == (node, FAILED)), None):
@@ -80,7 +83,7 @@ def explain_failed_pull(view: View, pod: Pod, workload: str, problem: Problem) -
     specs = {each.name: each.image or "" for each in (*pod.spec.init_containers, *pod.spec.containers)}
     container = problem.cause.removeprefix("container ").partition(":")[0]
     name = specs.get(container, "")
-    if (found := missing_image_problem(view, name)) is None:
+    if (found := missing_image_problem(view, name, pod.metadata.namespace)) is None:
         return problem
     why, remedy = found.cause, found.remedy
     owner, built = subject_of(workload), _BUILT_NAME.fullmatch(name)

@@ -9,7 +9,8 @@ import pytest
 
 from orchestr8.api.encoding import codec
 from orchestr8.api.images.builds import BUILD_LABEL, REQUESTED_AT
-from orchestr8.api.images.loaded_image import PRIVATE_TO
+from orchestr8.api.images.loaded_image import FORMER_OWNERS, PRIVATE_TO
+from orchestr8.api.well_known import CLONE_OF
 from orchestr8.master.controllers import Moment
 from orchestr8.master.controllers.cleanup import built_images
 from orchestr8.store.plan import Remove, Update
@@ -21,15 +22,17 @@ NOW = datetime(2026, 2, 1, tzinfo=UTC)
 @pytest.mark.parametrize("labels", [{BUILD_LABEL: "true"}, {}], ids=["built", "copied from Docker"])
 def test_deleted_namespace_loses_its_private_images(labels: dict[str, str]) -> None:
     store = LocalStore()
-    metadata = {"name": "a", "labels": labels, "annotations": {PRIVATE_TO: "copy,gone,leaving"}}
+    metadata = {"name": "a", "labels": labels, "annotations": {PRIVATE_TO: "copy,gone,leaving,preview"}}
     store.put(
         codec.from_builtins("LoadedImage", {"metadata": metadata | {"creationTimestamp": "2026-02-01T00:00:00Z"}})
     )
-    for own in ({"name": "copy"}, {"name": "leaving", "deletionTimestamp": "2026-02-01T00:00:00Z"}):
+    leaving = {"name": "leaving", "uid": "u1", "deletionTimestamp": "2026-02-01T00:00:00Z"}
+    preview = leaving | {"name": "preview", "uid": "u2", "annotations": {CLONE_OF: "leaving"}}
+    for own in ({"name": "copy"}, leaving, preview):
         store.put(codec.from_builtins("Namespace", {"metadata": own}))
     (key,) = built_images.all_keys(store.view())
     (write,) = built_images.decide(store.view(), key, Moment(NOW, 0)).writes
-    assert isinstance(write, Update) and write.obj.metadata.annotations == {PRIVATE_TO: "copy"}
+    assert isinstance(write, Update) and write.obj.metadata.annotations == {PRIVATE_TO: "copy", FORMER_OWNERS: "u1"}
 
 
 def test_only_old_built_images_without_a_workload_or_revision_are_deleted() -> None:
