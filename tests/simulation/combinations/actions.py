@@ -191,12 +191,16 @@ async def apply_app(owner: Owner, app: str, change: str) -> None:
         image = owner.images.publish(version)
         if not await _edit(owner, owner.site(app), image, with_form=version.number % 2 == 0):
             return
+        # The leader refuses to replace the branch by an image if a concurrent `deploy` has just added previews.
+        may_be_refused = bool(owner.images.other_branches)
         while not await owner.wait_until(find_release, 15) and owner.unfinished():
             pass
         await owner.wait_until(find_release, 5)  # the operation that it waited for may have only just ended
         if (release := find_release()) is not None:
             await _follow(owner, release, version)
-        elif not (owner.has_cancelled or owner.site(app).is_deleted or owner.images.newest(app) is not version):
+        elif owner.images.newest(app) is version and not (
+            may_be_refused or owner.has_cancelled or owner.site(app).is_deleted
+        ):
             owner.report("untrue success: apply", f"{image} was never released")
 
 

@@ -7,6 +7,7 @@ import json
 import trio
 
 from orchestr8.api.operation import RELEASE
+from orchestr8.api.storage.claim import PersistentVolumeClaim
 from tests.simulation.combinations.actions import SECONDS, action
 from tests.simulation.combinations.owner import Owner
 
@@ -20,7 +21,9 @@ async def remove_service(owner: Owner, kind: str, seconds: str) -> None:
     image = owner.cluster.push("registry.test/busybox:1")
 
     def read() -> list[str]:
-        return owner.cluster.storage.read(claim, name)
+        """Another application's release may end before this one has created the claim."""
+        found = owner.cluster.view.get(PersistentVolumeClaim, name, claim)
+        return owner.cluster.storage.read(claim, name) if found and found.spec.volume_name else []
 
     async def release(line: str) -> bool:
         """Without a line, the file has no writer."""
