@@ -27,7 +27,7 @@ _UNCLOSED = "a bracket is not closed, or a comma is missing"
 _TAB = "a tab is not allowed here: YAML requires spaces"
 _EXPLANATIONS = {
     "mapping values are not allowed in this context": (
-        "unexpected colon: quote the value that contains it, or check whether the line is indented too far"
+        "unexpected colon: quote the value that contains it, or check the indentation of this line and the one above"
     ),
     "did not find expected key": _BAD_INDENT,
     "did not find expected '-' indicator": _BAD_INDENT,
