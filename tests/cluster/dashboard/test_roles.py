@@ -187,7 +187,7 @@ def test_application_is_found_by_name_and_its_review_shows_the_pods(cluster, vis
         assert not here.objects("PersistentVolumeClaim")
 
         admin = visit("admin", "images?namespace=reviewed")
-        expect(row(admin, "Images", "/web")).to_have_text([re.compile(rf"^{re.escape(WEB)}Registry.*notes-")])
+        expect(row(admin, "Images", WEB)).to_have_text([re.compile(rf"^{re.escape(WEB)}Registry.*notes-")])
         admin.go("audit?resource=application&name=notes")
         expect(row(admin, "Requests", "deployments reviewed/notes").first).to_be_visible()
         expect(row(admin, "Requests", "applications reviewed/notes").first).to_contain_text("dry run")
