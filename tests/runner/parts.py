@@ -146,7 +146,7 @@ SYSTEM = (
     ),
     Part(
         "fleet",
-        75,
+        100,
         tests=("tests/fleet",),
         setup=(*_PROGRAMS, "fleet-packages"),
         slow_setup=("whole-fleet-packages",),
