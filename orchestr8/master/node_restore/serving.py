@@ -28,6 +28,7 @@ from orchestr8.store.view import View
 _POLL_SECONDS, _REQUEST_SECONDS = 0.25, 0.5
 _START_SECONDS = 300.0  # includes the restore of an image, and the replay of a database's WAL
 _FAILING_SECONDS = 90.0  # an application may crash until its database is back
+_STABLE_SECONDS = 3.0  # without a probe, a container that crashes at its first start is ready for a moment
 _SITE_SECONDS = 60.0
 _CONCURRENT_REQUESTS = 16
 _KINDS: dict[str, type[Deployment | StatefulSet]] = {"deployment": Deployment, "statefulset": StatefulSet}
@@ -37,6 +38,7 @@ async def wait_until_serving(run: OperationRun, workloads: Sequence[str], unrest
     """Describe what does not work in the end. Nothing waits for a pod that needs an ``unrestored`` NAMESPACE/CLAIM."""
     copies, started_at = {each.name for each in all_copies(run.deps.store.view())}, trio.current_time()
     awaited = [each for each in workloads if subject_of(each).namespace not in copies]
+    last_down = 0.0
     while True:
         view, now, waited = run.deps.store.view(), run.deps.clock.now(), trio.current_time() - started_at
         pods = {each: _pods_of(view, each) for each in awaited}
@@ -44,10 +46,12 @@ async def wait_until_serving(run: OperationRun, workloads: Sequence[str], unrest
         down = [each for each in awaited if each not in blocked and not _is_running(run, each, pods[each])]
         problems = {each: [*filter(None, (pod_problem(view, pod, now) for pod in pods[each]))] for each in down}
         is_failing = all(any(e.lasting or e.log is not None for e in found) for found in problems.values())
-        if not down or waited >= (_FAILING_SECONDS if is_failing else _START_SECONDS):
+        if waited >= ((_FAILING_SECONDS if is_failing else _START_SECONDS) if down else last_down + _STABLE_SECONDS):
             break
         run.check_cancelled()
-        run.progress.step(f"waiting for {down[0]} to start")
+        if down:
+            last_down = waited
+            run.progress.step(f"waiting for {down[0]} to start")
         await trio.sleep(_POLL_SECONDS)
     failures = [f"{each} is down: {e[0].cause}" if e else f"{each} is not ready yet" for each, e in problems.items()]
     hopeless = set(_sites(view, [pod for each in (*blocked, *down) for pod in pods[each]]))
