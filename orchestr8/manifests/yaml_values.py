@@ -173,6 +173,8 @@ def resolve_word(word: str) -> Any:
     if word[0] not in "+-0123456789":
         return word
     digits = word.replace("_", "")
+    if digits.startswith(("0b-", "0b+")):  # kubectl also reads a sign after this prefix
+        digits = f"{digits[2]}0b{digits[3:]}"
     if len(digits) <= _DIGITS and (integer := _INTEGER.fullmatch(digits)):
         sign, *digits_by_base = integer.groups()
         number, base = next((text, base) for text, base in zip(digits_by_base, _BASES, strict=True) if text is not None)
