@@ -22,7 +22,7 @@ from orchestr8.cli.options.cluster import open_chosen_cluster
 from orchestr8.cli.output.failures import Failure, reporting_errors
 from orchestr8.cli.output.wrapping import echo
 from orchestr8.client.access import default_kubeconfig
-from orchestr8.errors import ConfigError
+from orchestr8.errors import ConfigError, Unavailable
 
 if TYPE_CHECKING:
     from orchestr8.config import MasterSettings
@@ -112,10 +112,15 @@ def kubeconfig(
         else:
             document = kubeconfig_document(settings, subject, servers, for_this_host=is_own)
         # The bindings come last, so that a caller who may not issue certificates changes nothing.
-        if admin and subject:
-            users.bind_administrator(api, subject)
-        if developer and namespace:
-            users.bind_developer(api, developer, namespace)
+        try:
+            if admin and subject:
+                users.bind_administrator(api, subject)
+            if developer and namespace:
+                users.bind_developer(api, developer, namespace)
+        except Unavailable as error:
+            if settings is None:
+                raise
+            raise Unavailable(f"this host's master must be running: {error.message}") from error
         if namespace:
             for entry in document["contexts"]:
                 entry["context"]["namespace"] = namespace

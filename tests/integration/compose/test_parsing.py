@@ -127,7 +127,7 @@ def test_exponential_expansion_is_rejected(directory) -> None:
     write({"compose.yaml": aliases, "big.env": "A=a\n" + "A=$A$A\n" * 60})
     with pytest.raises(ManifestError, match="aliases"):
         load(PLAIN)
-    with pytest.raises(ManifestError, match=r"big\.env: line \d+: .* longer than"):
+    with pytest.raises(ManifestError, match=r"big\.env: line \d+: the variables expand to more than 8 MiB"):
         load(replace(PLAIN, env_files=["big.env"]))
 
 

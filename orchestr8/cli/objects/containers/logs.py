@@ -202,7 +202,8 @@ def _are_just_created(pods: list[Pod], now: dt.datetime) -> bool:
         waiting = first.get("state", {"waiting": {}}).get("waiting")
         return (
             status.get("phase", "Pending") == "Pending"
-            and abs(now - dt.datetime.fromisoformat(pod["metadata"]["creationTimestamp"])) < _USUAL_START
+            and (created := pod["metadata"].get("creationTimestamp")) is not None
+            and abs(now - dt.datetime.fromisoformat(created)) < _USUAL_START
             and (waiting is not None and waiting.get("reason") in (None, "ContainerCreating", "PodInitializing"))
             and not any(each.get("reason") == "Unschedulable" for each in status.get("conditions") or ())
         )
