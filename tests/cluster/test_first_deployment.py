@@ -161,7 +161,7 @@ def test_compose_file_starts_in_order_and_the_command_line_can_update_it(fresh, 
     form.add_row(tab, "variable", {"Name": "GREETING", "Value": "hello"})
     form.fill_in(tab, {"Name": "blog", "Namespace": "blog", FILE: COMPOSE.replace("stateful:1", "stateful:typo")})
     expect(tab.page.locator(".yaml-editor .yaml-comment")).to_be_visible()
-    expect(form.start(tab)).to_contain_text(re.compile("pull.*stateful:typo"), timeout=ROLLOUT_MS)
+    expect(form.start(tab)).to_contain_text("stateful:typo: the registry has no such tag", timeout=ROLLOUT_MS)
     assert not blog.objects("Job")
 
     button(tab.page, "Correct it").click()

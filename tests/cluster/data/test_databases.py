@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import base64
+import datetime as dt
+import time
 from typing import NamedTuple
 
 import pytest
@@ -105,8 +107,10 @@ def test_data_is_backed_up_and_gets_the_current_password(
         snapshot = {"apiVersion": "snapshot.storage.k8s.io/v1", "kind": "VolumeSnapshot", "metadata": {"name": "s"}}
         path = f"/apis/{snapshot['apiVersion']}/namespaces/{space.name}/volumesnapshots"
         cluster.api.request("POST", path, snapshot | {"spec": {"source": {"persistentVolumeClaimName": dialect.claim}}})
-        restore = ("database", "restore", "db", "--at=1s ago")
-        until("it is chosen", lambda: here.run(*restore, check=False), holds=lambda it: "snapshot" in it, seconds=90)
+        here.run("wait", "volumesnapshot/s", "--for=jsonpath={.status.readyToUse}=true", "--timeout=5m")
+        second = int(time.time()) + 1  # an earlier second could select a periodic snapshot from before the write
+        until("that second has passed", time.time, holds=lambda now: now > second)
+        restore = ("database", "restore", "db", f"--at={dt.datetime.fromtimestamp(second, dt.UTC)}")
         assert "snapshot" in here.run(*restore, "--yes")
         space.patch("Secret", "db", {"stringData": {"DATABASE_PASSWORD": "changed"}})
         space.delete("Pod", space.objects("Pod")[0]["metadata"]["name"])
