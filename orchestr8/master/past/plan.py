@@ -89,6 +89,8 @@ def find_unprotected(
 def describe_left_alone(part: SharedPart) -> str:
     users = ", ".join(map(str, part.users))
     why = f"{users} also uses it" if len(part.users) == 1 else f"{users} also use it" if users else "it is not mounted"
+    if users == part.name:
+        why = "it no longer belongs to the application"
     return f"{part.name} is left as it is, because {why}. To take it back too, add --include {quote(part.name)}"
 
 

@@ -90,7 +90,10 @@ async def test_hundred_destructive_commands_of_an_editor_are_rewound(shop, seed,
             await trio.sleep(0.2)
         await trio.sleep(5)
         assert record_of(await cluster.run(RECORDED)) != record[0]
-        await cluster.run(f"rollback app/shop --at {at} --yes")
+        # A plain Deployment that has taken the application's name could be another user's, so it needs --include.
+        plan = " ".join((await cluster.run(f"rollback app/shop --at {at} --dry-run")).split())
+        taken = re.findall(r"no longer belongs to the application\. To take it back too, add (--include \S+)", plan)
+        await cluster.run(f"rollback app/shop --at {at} {' '.join(set(taken))} --yes")
         await check_returned_to(cluster, record)
 
 
