@@ -15,6 +15,7 @@ from orchestr8.api.core.configuration import ConfigMap, Secret
 from orchestr8.api.pods.pod import Pod
 from orchestr8.backup.directory import BackupEntry
 from orchestr8.backup.restore import RestoreStep, VerifiedDump, put_in_place
+from orchestr8.errors import Unauthenticated
 from orchestr8.master.access import trust_record
 from orchestr8.master.apiserver.handler import ApiHandler
 from orchestr8.master.apiserver.messages import ClientCertificate, Query, Request, Response, StreamResponse
@@ -311,7 +312,8 @@ async def test_revocation_is_immediate_and_a_new_certificate_works(autojump_cloc
             async def send(data: bytes) -> None:
                 opened.set()
 
-            await watch.run(send)
+            with pytest.raises(Unauthenticated, match="was revoked"):
+                await watch.run(send)
             ended.set()
 
         world.nursery.start_soon(api.run)
