@@ -80,7 +80,7 @@ def history(cluster: Cluster, what: tuple[str, ...], deleted: bool, revision: in
         _print_table(["Revision", "Time", "Author", "Change", "Details"], rows, [] if is_own else entries)
         if item is not None and is_own and item.resource.is_application:
             timeline = f"orchestr8 timeline app/{quote(item.name)} -n {cluster.namespace}"
-            echo(f"\nRollbacks and changed values of variables are in the timeline: {timeline}", err=True)
+            echo(f"\nChanges to its workloads, such as rollbacks, are in the timeline: {timeline}", err=True)
 
 
 @click.command(
