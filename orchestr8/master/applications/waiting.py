@@ -24,12 +24,12 @@ from orchestr8.master.applications.pods import StartWatch, Workload, find_worklo
 from orchestr8.master.applications.session import ReleaseSession
 from orchestr8.master.controllers.workloads.deployment_status import is_complete
 from orchestr8.master.operations.requested import OperationFailed
+from orchestr8.master.state.stability import StabilityWatch, has_succeeded
 from orchestr8.problems import CrashLog
 from orchestr8.store.view import View
 from orchestr8.util.log_excerpt import EXCERPT_LINES
 
 _REFUSED_SECONDS = 15.0
-_STABLE_SECONDS = 3.0  # without a probe, a container that crashes at its start is ready for a moment
 
 
 class TemplateReplaced(Conflict):
@@ -53,7 +53,7 @@ class WorkloadWaiter:
         self._session, self._planned = session, {each.key: each for each in planned}
         self.tolerates_crashes = tolerates_crashes
         self._restarted = [key for key in restarted if key in self._planned]
-        self._running_since: dict[tuple[str, str, int], float] = {}
+        self._stability = StabilityWatch()
         self._reported: set[str] = set()
 
     def report(self, line: str) -> None:
@@ -158,11 +158,8 @@ class WorkloadWaiter:
         """Note when each container was first seen running. Return the workloads that are in their first attempt."""
         starting = set()
         for key, pod in self._new_pods():
+            self._stability.observe([pod])
             for each in pod.status.container_statuses:
-                if each.state and each.state.running:
-                    self._running_since.setdefault(
-                        (pod.metadata.uid, each.name, each.restart_count), trio.current_time()
-                    )
                 has_ended = each.restart_count or any(
                     state and state.terminated for state in (each.state, each.last_state)
                 )
@@ -170,18 +167,8 @@ class WorkloadWaiter:
                     starting.add(key)
         return starting
 
-    def _running_seconds(self, pod: Pod, status: ContainerStatus) -> float:
-        since = self._running_since.get((pod.metadata.uid, status.name, status.restart_count))
-        return trio.current_time() - since if since is not None and status.state and status.state.running else 0
-
     def _is_stable(self, pods: Sequence[Pod]) -> bool:
-        return self.tolerates_crashes or all(
-            _has_succeeded(status) or self._running_seconds(pod, status) >= _STABLE_SECONDS
-            for pod in pods
-            if not pod.has_finished
-            for status in pod.status.container_statuses
-            if any(each.name == status.name and not each.readiness_probe for each in pod.spec.containers)
-        )
+        return self.tolerates_crashes or all(self._stability.is_stable(pod) for pod in pods if not pod.has_finished)
 
     def _is_unhealthy(self, key: ObjectKey, pod: Pod) -> bool:
         """Return whether a new container has failed its health check for as long as Docker allows."""
@@ -189,7 +176,8 @@ class WorkloadWaiter:
             self._is_new(key, pod)
             and not self.tolerates_crashes
             and any(
-                self._running_seconds(pod, each) >= self._planned[key].unhealthy_seconds.get(each.name, math.inf)
+                self._stability.running_seconds(pod, each)
+                >= self._planned[key].unhealthy_seconds.get(each.name, math.inf)
                 for each in pod.status.container_statuses
                 if not each.ready
             )
@@ -214,7 +202,7 @@ def _has_reached(workload: Workload, pods: Sequence[Pod], condition: str, contai
     statuses = [each for each in _statuses(pods) if container in ("", each.name)]
     if condition == COMPLETED:
         is_alone = len(workload.spec.template.spec.containers) == 1
-        return _is_complete(workload) if is_alone or not statuses else any(map(_has_succeeded, statuses))
+        return _is_complete(workload) if is_alone or not statuses else any(map(has_succeeded, statuses))
     if condition == STARTED:
         states = (state for each in statuses for state in (each.state, each.last_state) if state)
         return _is_complete(workload) or any(each.running or each.terminated for each in states)
@@ -257,10 +245,6 @@ def _refusal(view: View, workload: Workload) -> str:
 
 def _statuses(pods: Iterable[Pod]) -> Iterator[ContainerStatus]:
     return (each for pod in pods for each in pod.status.container_statuses)
-
-
-def _has_succeeded(status: ContainerStatus) -> bool:
-    return bool(status.state and status.state.terminated and status.state.terminated.exit_code == 0)
 
 
 def _is_restarted_after_success(status: ContainerStatus) -> bool:

@@ -18,6 +18,7 @@ from orchestr8.api.access.rules import Attributes
 from orchestr8.api.core.namespace import Namespace
 from orchestr8.api.encoding import codec
 from orchestr8.api.operation import BACKUP, CHANGES, NOTE, WARNING, Operation
+from orchestr8.api.pods.pod import Pod
 from orchestr8.api.storage.volume import StorageClass
 from orchestr8.api.workloads.replicas import Deployment
 from orchestr8.api.workloads.stateful import StatefulSet
@@ -47,6 +48,8 @@ from orchestr8.master.operations.writes import propose_steps
 from orchestr8.master.state.batches import TransactionStep
 from orchestr8.master.state.boundaries import boundaries_in
 from orchestr8.master.state.cluster_settings import cluster_settings
+from orchestr8.master.state.object_state import is_active, pods_of
+from orchestr8.master.state.stability import StabilityWatch
 from orchestr8.master.storage.backups.plan import due_first_backups
 from orchestr8.master.volume_rules.matching import default_class, is_host_class, is_local
 from orchestr8.store.view import View
@@ -229,9 +232,10 @@ async def _create_namespace(session: CloneSession, options: clone.CloneOptions, 
 async def _wait_for_pods(session: CloneSession) -> list[str]:
     """Return the workloads that are not ready in time. That is no failure: they may need traffic to be opened."""
     await session.deps.store.read_barrier()
-    deadline = trio.current_time() + session.parameters.wait_seconds
+    deadline, stability = trio.current_time() + session.parameters.wait_seconds, StabilityWatch()
     while True:
         view = session.view
+        stability.observe(view.list(Pod, session.copy))
         workloads: list[Deployment | StatefulSet] = [
             *view.list(Deployment, session.copy),
             *view.list(StatefulSet, session.copy),
@@ -240,6 +244,7 @@ async def _wait_for_pods(session: CloneSession) -> list[str]:
             f"{each.kind.lower()}/{each.metadata.name}"
             for each in workloads
             if (each.status.ready_replicas or 0) < (each.spec.replicas or 0)
+            or not all(stability.is_stable(pod) for pod in pods_of(view, each) if is_active(pod))
         ]
         if workloads and not waiting:
             await session.pause("routing the Services to the pods")

@@ -19,6 +19,7 @@ from orchestr8.master.ingress.site_probe import check_site, probe_site, serving_
 from orchestr8.master.operations.requested import OperationRun
 from orchestr8.master.state.cluster_settings import cluster_settings
 from orchestr8.master.state.object_state import is_active, pods_of
+from orchestr8.master.state.stability import StabilityWatch
 from orchestr8.master.status.operation_checks import dependent_hosts
 from orchestr8.master.status.problems.cluster import pod_problem
 from orchestr8.master.status.problems.outages import is_working
@@ -28,7 +29,6 @@ from orchestr8.store.view import View
 _POLL_SECONDS, _REQUEST_SECONDS = 0.25, 0.5
 _START_SECONDS = 300.0  # includes the restore of an image, and the replay of a database's WAL
 _FAILING_SECONDS = 90.0  # an application may crash until its database is back
-_STABLE_SECONDS = 3.0  # without a probe, a container that crashes at its first start is ready for a moment
 _SITE_SECONDS = 60.0
 _CONCURRENT_REQUESTS = 16
 _KINDS: dict[str, type[Deployment | StatefulSet]] = {"deployment": Deployment, "statefulset": StatefulSet}
@@ -38,20 +38,19 @@ async def wait_until_serving(run: OperationRun, workloads: Sequence[str], unrest
     """Describe what does not work in the end. Nothing waits for a pod that needs an ``unrestored`` NAMESPACE/CLAIM."""
     copies, started_at = {each.name for each in all_copies(run.deps.store.view())}, trio.current_time()
     awaited = [each for each in workloads if subject_of(each).namespace not in copies]
-    last_down = 0.0
+    stability = StabilityWatch()
     while True:
         view, now, waited = run.deps.store.view(), run.deps.clock.now(), trio.current_time() - started_at
         pods = {each: _pods_of(view, each) for each in awaited}
+        stability.observe(pod for each in pods.values() for pod in each)
         blocked = {each for each in awaited if any(_needs(pod, unrestored) for pod in pods[each])}
-        down = [each for each in awaited if each not in blocked and not _is_running(run, each, pods[each])]
+        down = [each for each in awaited if each not in blocked and not _is_running(run, each, pods[each], stability)]
         problems = {each: [*filter(None, (pod_problem(view, pod, now) for pod in pods[each]))] for each in down}
         is_failing = all(any(e.lasting or e.log is not None for e in found) for found in problems.values())
-        if waited >= ((_FAILING_SECONDS if is_failing else _START_SECONDS) if down else last_down + _STABLE_SECONDS):
+        if not down or waited >= (_FAILING_SECONDS if is_failing else _START_SECONDS):
             break
         run.check_cancelled()
-        if down:
-            last_down = waited
-            run.progress.step(f"waiting for {down[0]} to start")
+        run.progress.step(f"waiting for {down[0]} to start")
         await trio.sleep(_POLL_SECONDS)
     failures = [f"{each} is down: {e[0].cause}" if e else f"{each} is not ready yet" for each, e in problems.items()]
     hopeless = set(_sites(view, [pod for each in (*blocked, *down) for pod in pods[each]]))
@@ -73,11 +72,11 @@ def _needs(pod: Pod, claims: Collection[str]) -> bool:
     return any(f"{pod.metadata.namespace}/{use.claim}" in claims for use in claims_of(pod))
 
 
-def _is_running(run: OperationRun, workload: str, pods: Sequence[Pod]) -> bool:
+def _is_running(run: OperationRun, workload: str, pods: Sequence[Pod], stability: StabilityWatch) -> bool:
     """The other nodes may lack the capacity for every replica, but each pod of a StatefulSet has data of its own."""
     if (stored := _find(run.deps.store.view(), workload)) is None or not stored.spec.replicas:
         return True
-    working = sum(is_active(pod) and is_working(pod, run.deps.clock.now()) for pod in pods)
+    working = sum(is_active(pod) and is_working(pod, run.deps.clock.now()) and stability.is_stable(pod) for pod in pods)
     return working >= (stored.spec.replicas if isinstance(stored, StatefulSet) else 1)
 
 

@@ -45,6 +45,7 @@ from orchestr8.master.state.boundaries import boundaries_in
 from orchestr8.master.state.object_state import is_active
 from orchestr8.master.state.site_dependencies import services_calling
 from orchestr8.master.state.sites import site_services
+from orchestr8.master.state.stability import StabilityWatch
 from orchestr8.master.status.problems.cluster import pod_problem
 from orchestr8.master.status.problems.outages import is_working
 from orchestr8.master.status.problems.owners import top_owner
@@ -209,13 +210,16 @@ async def _wait_for_workloads(run: OperationRun) -> str:
     deps, namespace, deadline = run.deps, run.operation.namespace, trio.current_time() + HOLD_SECONDS_MAX
     await deps.store.read_barrier()
     workloads = (run.operation.status.served or ServedBefore()).workloads
+    stability = StabilityWatch()
     for workload in workloads:
         subject = subject_of(workload)
         name, cls = f"{subject.kind}/{subject.name}", WORKLOAD_TYPES.get(f"{subject.kind}s")
         while cls and (stored := deps.store.view().get(cls, namespace, subject.name)):
             view, now = deps.store.view(), deps.clock.now()
             pods = [pod for pod in view.list(Pod, namespace) if is_active(pod) and top_owner(view, pod) == workload]
-            if not getattr(stored.spec, "replicas", 1) or any(is_working(pod, now) for pod in pods):
+            stability.observe(view.list(Pod, namespace))
+            is_up = any(is_working(pod, now) and stability.is_stable(pod) for pod in pods)
+            if is_up or not getattr(stored.spec, "replicas", 1):
                 break
             if trio.current_time() >= deadline or _is_cancelled_since(view, run.operation):
                 for problem in filter(None, (pod_problem(view, pod, now) for pod in pods)):
