@@ -54,12 +54,16 @@ async def test_deleted_claim_is_reported_and_never_replaced_silently(tmp_path, a
         (problem,) = await cluster.until(claim_problems)
         assert "deleted while in use" in await output_of("why pvc/db-data")
         assert "Terminating" in await cluster.run("volume list")
+        for options, is_listed in (("-n default", True), ("-n kube-system", False), ("-n kube-system -A", True)):
+            assert ("db-data" in await cluster.run(f"volume list {options}")) == is_listed
         assert "revert pvc/db-data" in await cluster.fail(deploy, 4)
         await follow(problem)
         assert [each.metadata.uid for each in cluster.pods()] == [first.metadata.uid]
         assert not cluster.view.get(PersistentVolumeClaim, "default", "db-data").metadata.deletion_timestamp
 
         problem, entry = await lose_claim()
+        assert entry in await cluster.run("volume list --deleted -n default")
+        assert entry not in await cluster.run("volume list --deleted -n kube-system")
         (waiting,) = cluster.pods()
         for target in ("pvc/db-data", waiting.metadata.name, "deploy/db"):
             assert entry in await output_of(f"why {target}")

@@ -21,21 +21,23 @@ from orchestr8.util.sizes import format_size
 @click.command("list")
 @output_option
 @click.option("--deleted", is_flag=True, help="List the deleted and replaced data in the nodes' trash.")
-@click.option("-A", "--all-namespaces", is_flag=True, expose_value=False, help="Include all namespaces; always on.")
+@click.option("-A", "--all-namespaces", is_flag=True, help="Include all namespaces, which is the default without -n.")
 @with_cluster
-def list_(cluster: Cluster, deleted: bool, output_format: str | None) -> None:
+def list_(cluster: Cluster, deleted: bool, all_namespaces: bool, output_format: str | None) -> None:
     """List all volumes and the free disk space on each node.
 
-    If your roles are limited to namespaces, only the volumes of those namespaces are listed.
+    -n selects one namespace. If your roles are limited to namespaces, only the volumes of those are listed.
     USED is the size of the files. ON DISK is what a volume takes of the nodes' disks, with its SNAPSHOTS and with the
     earlier data in the TRASH. They are "?" if the node is unreachable or the storage is not local.
     STATE and COPIES appear if a volume is replicated, and "*" marks the copy that is mounted.
     With --deleted, ALLOCATED is the disk space that an entry occupies, including the free space inside its volume.
     """
+    namespace = None if all_namespaces else cluster.explicit_namespace
     if deleted:
-        show_deleted(cluster, output_format)
+        show_deleted(cluster, namespace, output_format)
         return
     response = json.loads(b"".join(cluster.api.stream(VOLUMES_PATH, silent_seconds=IDLE_TIMEOUT_SECONDS)))
+    response["volumes"] = [each for each in response["volumes"] if namespace in (None, each["namespace"])]
     if output_format:
         printing.show_object(response, output_format)
         return

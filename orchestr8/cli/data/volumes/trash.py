@@ -28,8 +28,12 @@ from orchestr8.util.terminal_text import sanitized
 _PATH = "/orchestr8/v1/trash"
 
 
-def show_deleted(cluster: Cluster, output_format: str | None) -> None:
+def show_deleted(cluster: Cluster, namespace: str | None, output_format: str | None) -> None:
     response = _fetch(cluster)
+    if namespace:
+        response["items"] = [
+            each for each in response["items"] if each["entry"]["origin"].get("namespace") == namespace
+        ]
     if output_format:
         printing.show_object(response, output_format)
         return

@@ -121,11 +121,15 @@ def logs(
     if options["status"] is not None or options["slower_than"] is not None:
         raise click.UsageError("--status and --slower-than select requests: add --requests")
     search = {name: options[name] for name in ("match", "level", "deleted") if options[name]}
-    deadline = cluster.clock.monotonic_seconds() + duration_seconds(pod_timeout)
+    source = click.get_current_context().get_parameter_source("pod_timeout")
+    is_default = source is click.core.ParameterSource.DEFAULT
+    seconds = _USUAL_START.total_seconds() if is_default else duration_seconds(pod_timeout)
+    deadline = cluster.clock.monotonic_seconds() + seconds
     choice, pods = _select_pods(cluster, what, selector, deleted=options["deleted"])
-    while pods is not None and (
-        _are_just_created(pods, cluster.clock.now())
-        or (_are_starting(pods) and cluster.clock.monotonic_seconds() < deadline)
+    while (
+        pods is not None
+        and (_are_just_created(pods, cluster.clock.now()) if is_default else _are_starting(pods))
+        and cluster.clock.monotonic_seconds() < deadline
     ):
         cluster.clock.sleep(_POLL_SECONDS)
         choice, pods = _select_pods(cluster, what, selector, deleted=options["deleted"])

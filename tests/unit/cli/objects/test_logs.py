@@ -69,6 +69,7 @@ def waiting(reason, field="containerStatuses"):
         (0, {"conditions": [{"type": "PodScheduled", "reason": "Unschedulable"}]}, "", False),
         (0, {"initContainerStatuses": [{"state": {"running": {}}}]}, "", False),
         (60, waiting("ContainerCreating"), "", False),
+        (0, waiting("ContainerCreating"), "--pod-running-timeout 0", False),
         (60, waiting("ErrImagePull"), "--pod-running-timeout 1h", True),
     ],
 )
