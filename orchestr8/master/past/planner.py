@@ -164,7 +164,8 @@ def _check_can_stop(api: RequesterApi, plan: RewindPlan) -> None:
 
 def _check_images(api: RequesterApi, change: Change) -> None:
     if change.body and change.key.kind in ("Deployment", "StatefulSet", "DaemonSet"):
-        for image in (each.get("image", "") for each in change.body["spec"]["template"]["spec"]["containers"]):
+        pod = change.body["spec"]["template"]["spec"]
+        for image in (each.get("image", "") for each in (*pod.get("initContainers", ()), *pod["containers"])):
             if problem := missing_image_problem(api.view, image, api.namespace):
                 raise Conflict(
                     f"nothing was changed: {label_of(change.key)} ran {image}, but {problem.cause}. Choose a later "

@@ -7,6 +7,7 @@ import re
 
 import trio
 
+from orchestr8.api.images.loaded_image import PRIVATE_TO
 from orchestr8.api.machinery import quantity
 from orchestr8.master.whatif import restarts
 from tests.simulation.procedures.harness import simulated_cluster
@@ -128,6 +129,24 @@ async def test_rollback_to_a_built_image_that_is_gone_is_refused(tmp_path, autoj
         message = await cluster.fail("rollback deploy/shop --with-data --to-revision 2 --yes", 4)
         assert "nothing was changed" in message and pod_of(cluster).metadata.uid == uid
         assert "no longer has this built image" in message and "orchestr8 deploy DIRECTORY --name shop" in message
+
+
+async def test_rollback_to_an_image_of_another_namespace_is_refused(tmp_path, autojump_clock):
+    async with simulated_cluster(tmp_path) as cluster:
+        await cluster.run(deploy(cluster, "v1", VOLUME))
+        await cluster.run(f"set image deploy/shop shop={(image := cluster.push('localhost/bank/shop:1'))}")
+        await cluster.run("rollout status deploy/shop")
+        await cluster.run(deploy(cluster, "v2"))
+        await cluster.run("create namespace bank")
+        blobs = [{"digest": f"sha256:{each * 64}", "sizeBytes": 1} for each in "abc"]
+        spec = {"names": [image], "blobs": blobs, "source": "w1"}
+        metadata = {"name": "private", "annotations": {PRIVATE_TO: "bank"}}
+        await cluster.apply(
+            {"apiVersion": "orchestr8.io/v1", "kind": "LoadedImage", "metadata": metadata, "spec": spec}
+        )
+        uid = pod_of(cluster).metadata.uid
+        message = await cluster.fail("rollback deploy/shop --with-data --to-revision 2 --yes", 4)
+        assert "it is private to another namespace" in message and pod_of(cluster).metadata.uid == uid
 
 
 async def test_site_that_is_down_is_not_refused(tmp_path, autojump_clock):
