@@ -199,7 +199,8 @@ def test_revocation_ends_access_on_open_connections(own: Cluster) -> None:
     connection.sock.settimeout(_PATIENCE_SECONDS)
     own.cli("cert", "revoke", "ann")
     assert (api.status(NODES), kubelet.status("/pods")) == (401, 401)
-    watch.read()  # returns only when the watch has ended
+    with pytest.raises(http.client.IncompleteRead):  # a clean end would look like a complete response
+        watch.read()
     for each in (api, kubelet, connection):
         each.close()
     assert "You must be logged in" in kubectl(own, ann)
