@@ -13,6 +13,7 @@ import msgspec
 import pytest
 import yaml
 
+from orchestr8.api import kinds
 from orchestr8.api.cluster.settings import DEFAULTS
 from orchestr8.api.encoding import codec
 from orchestr8.api.validation import objects
@@ -103,6 +104,8 @@ def test_every_setting_is_documented_with_its_default(heading: str, settings: Ma
 @pytest.mark.parametrize("text", YAML)
 def test_every_object_of_the_manual_is_valid(text: str) -> None:
     value = CLUSTER_SETTINGS | yaml.safe_load(text)
+    if kinds.by_name(value["kind"]).namespaced:
+        value["metadata"].setdefault("namespace", "default")  # as `apply` does
     obj, unknown = codec.read(value["kind"], value)
     assert unknown == []
     complaints = [str(each) for each in objects.validate_create(obj)]
