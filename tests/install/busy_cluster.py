@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 import json
 import re
+import ssl
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -73,8 +74,8 @@ class Site:
     visitors: Visitors
 
     def page(self) -> str:
-        """Return the page, or "" if the request is held for too long."""
-        with contextlib.suppress(TimeoutError):
+        """Return the page, or "" if the request is held for too long or the proxy is being replaced."""
+        with contextlib.suppress(TimeoutError, ConnectionError, ssl.SSLEOFError):
             return ask(_ADDRESS, self.host, trust=self.trust)[1]
         return ""
 
