@@ -44,8 +44,13 @@ class ClaimArchive:
             self._by_id[each.id] = each
 
     def reaches_beyond(self, at: dt.datetime) -> bool:
-        """Return whether a later upload cannot change the data as of a time."""
+        """Return whether a time can be restored, and a later upload cannot change the data as of then.
+
+        For a time in a gap, only a later upload may show where that gap ends.
+        """
         first = int(at.timestamp()) + 1
+        if not any(start <= at < end + dt.timedelta(seconds=1) for start, end in DataHistory([self], at).ranges()):
+            return False
         runs = ((run, int(each.at.timestamp())) for each in self.uploads for run in each.runs)
         return any(max(first, run.start) <= min(run.end, uploaded) for run, uploaded in runs)
 

@@ -51,10 +51,15 @@ def test_idle_time_counts_only_if_the_volume_confirms_it():
 
 
 def test_archive_reaches_only_beyond_the_seconds_before_its_last_write():
-    running = ClaimArchive("db", [], [upload(30, 1, 1, (1, 20))])
+    running = ClaimArchive("db", [base(5, 1)], [upload(30, 1, 1, (1, 20))])
     assert [running.reaches_beyond(time(each)) for each in (19, 20, 25)] == [True, False, False]
-    restarted = ClaimArchive("db", [], [upload(30, 1, 1, (1, 10, True), (21, 20))])
+    restarted = ClaimArchive("db", [base(5, 1)], [upload(30, 1, 1, (1, 10, True), (21, 20))])
     assert not restarted.reaches_beyond(time(15))
+
+
+def test_archive_does_not_reach_beyond_a_time_in_a_gap():
+    archive = ClaimArchive("db", [base(10, 1), base(60, 5)], [upload(20, 1, 2), upload(59, 5, 6)])
+    assert [archive.reaches_beyond(time(each)) for each in (19, 40)] == [True, False]
 
 
 def test_later_upload_cannot_claim_the_past():
