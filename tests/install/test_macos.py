@@ -48,7 +48,7 @@ orchestr8 version
 # Only hosts run these, or the functions in them that need Linux.
 LINUX_ONLY = re.compile(
     r"orchestr8/(worker|master|raft|rpc|backup|doctor|supervise|pki/tls_contexts|util/(clock|confinement|file_systems)"
-    r"|cli/(host|from_docker|verbs/daemons))\b"
+    r"|cli/(hosts/(setup|daemons)|applications/compose/from_docker))\b"
 )
 
 
