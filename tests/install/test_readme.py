@@ -183,7 +183,8 @@ def test_up_cluster_is_adopted_despite_failures_grows_and_survives_a_reboot(
     printed = host.type_as("jo", adopt).stdout
     assert containers(host) == before
 
-    assert allow_plain_text(host).wait() == 0
+    with allow_plain_text(host) as patching:
+        assert patching.wait() == 0
     join = readme.pasted(f"sudo ./orchestr8 join {host.address}:7443 o8....", printed)
     other.write(FAULT % "worker", CRASHES)
     assert other.type_as("jo", join, check=False).returncode == 1

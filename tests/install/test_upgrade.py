@@ -123,7 +123,8 @@ def cluster(root_of: Callable[[str], Path], tmp_path_factory: pytest.TempPathFac
         remove_tree(unpacked.directory)
         created, command = Cluster(hosts), f"{DIRECTORY}/{dist.version()}/bin/orchestr8"
         created.m1.run(command, "master", "init", "--no-tokens", f"--address={created.m1.address}")
-        assert allow_plain_text(created.m1).wait() == 0
+        with allow_plain_text(created.m1) as patching:
+            assert patching.wait() == 0
         for name, role in (("m2", "master"), ("m3", "master"), ("m2", "worker"), ("w1", "worker"), ("w2", "worker")):
             token = created.m1.text("orchestr8", "token", "create", "--quiet", f"--role={role}")
             flags = ["--master"] if role == "master" else []
