@@ -301,9 +301,7 @@ def test_an_option_changes_only_itself(tell, source, project, way):
         shop.bad.flaw = ""
         await shop.ask()
         await shop.settle()
-        # A plain rollback leaves the finished Job in place, and a refused deploy does not replace it.
-        is_job_done = (source, project) == (Directory, JOB) and way in (rollback, rollout_undo)
-        assert shop.running() == {shop.bad} and (shop.bad.migrations == 1) == is_job_done
+        assert shop.running() == {shop.bad} and shop.bad.migrations > 1
 
     tell(source, project, story)
 
