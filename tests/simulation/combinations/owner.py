@@ -95,7 +95,7 @@ class Owner:
         self.world.record(f"$ orchestr8 {line}")
         kills = self.cluster.kills
         result = await self.cluster.attempt_once(line, stdin)
-        self.world.record(f"exit {result.exit_code} from `{line}`: {' '.join(result.output.split())[-600:]}")
+        self.world.record(f"exit {result.exit_code} from `{line}`: {' '.join(result.output.split())[-2000:]}")
         self.world.happened["commands that failed" if result.exit_code else "commands that succeeded"] += 1
         if user and result.exit_code == _EXIT_FORBIDDEN:
             self.report("a user lacks a permission of the role", f"`{line}` printed: {result.output}")
