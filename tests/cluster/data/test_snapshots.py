@@ -56,6 +56,7 @@ def test_a_snapshot_outlives_its_claim_and_restores_its_data(cluster: Cluster, s
     bound = volume_of(space, "data")
     volume, node, path = bound["metadata"]["name"], host(cluster, node_of(bound)), bound["spec"]["local"]["path"]
     node.run(["chattr", "-C", f"{path}/.."])  # as an earlier release created it
+    kubectl("annotate", "pv", volume, "test/changed=yes")  # a node checks the layout only when the volume changes
     advice = until("`why` names the conversion", why, holds=lambda text: "--convert" in text)
     ended(space, "writer", "cloned")
     (command,) = re.findall(r"orchestr8 (volume move .*--stop-pods)", advice)
