@@ -137,10 +137,10 @@ class ProjectPlanner(StoredPlanner):
         site = [frontend.updated_object(each, live.get(each["kind"]), plan.hosts) for each in plan.site]
         plan = replace(plan, site=site, live={object_key(each): each for each in live.values()})
         plan = await with_databases(self.api, plan, self.inputs)
-        assert self.request.project is not None
         for each in (each for each in plan.shared if each["kind"] == "Secret" and object_key(each) not in plan.live):
             if DATABASE_LABEL in (labels := each["metadata"]["labels"]):  # a later commit may use it after an undo
-                labels[GENERATED_FOR] = label_value(self.request.project.name)
+                # A commit's stored request, from which another leader continues, does not name the project.
+                labels[GENERATED_FOR] = self.stored_plan.workloads[-1].objects[-1]["metadata"]["labels"][PROJECT_LABEL]
         return plan
 
     def undo_steps(self, state: ReleaseState) -> Iterable[UndoStep]:
