@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.install.looks import members, status, wait_for_leader
+from tests.install.looks import allow_plain_text, members, status, wait_for_leader
 from tests.install.machine import Machine
 from tests.install.tutorial import Shop, open_shop
 
@@ -83,6 +83,8 @@ def test_one_wiped_host_serves_the_same_page_again(shop: Shop, printed: str) -> 
 def test_three_wiped_hosts_serve_the_same_page_again(shop: Shop, printed: str) -> None:
     """Two of the hosts keep their names. m3 replaces the host `old`, which has the database."""
     first = shop.hosts["m1"]
+    with allow_plain_text(first) as patching:
+        assert patching.wait() == 0
     first.type("./orchestr8 cluster create --masters m1,m2,old --workers m1,old")
     first.type("orchestr8 volume move db-postgres18 --to old --stop-pods")
     first.type("orchestr8 rollout status deploy/db; orchestr8 volume backup db-postgres18")
