@@ -147,7 +147,7 @@ def declare_release(view: View, operation: Operation) -> Iterator[Use]:
         database_names |= {*request.application.databases.values(), *request.application.env_secrets}
         claims.add(object_names(scope.name, request.application.volume)[CLAIM])
         yield from (Use(NODE, each.node, NEEDS) for each in request.pending_builds if not status.committed)
-        if status.committed and request.project:  # only its plan names the databases that a project adds
+        if status.committed:  # only its plan names the databases that a project adds
             database_names |= {each.name for each in reveal(view, str(status.state), _PlannedDatabases).databases}
     databases = scope.databases(database_names)
     own_pods = pods_of(view, operation.obj)

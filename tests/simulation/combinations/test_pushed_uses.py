@@ -5,7 +5,10 @@ from __future__ import annotations
 import json
 import re
 
+from orchestr8.api.operation import RELEASE
 from orchestr8.applications.databases.engines import ENGINES
+from orchestr8.master.access.operation_requests import unfinished_requests
+from orchestr8.master.operations.declarations import declare_release
 from orchestr8.master.sources import record
 from tests.simulation.combinations.images import Images, commit_id
 from tests.simulation.procedures.harness import simulated_cluster
@@ -32,6 +35,11 @@ async def test_a_push_gets_no_neighbours_data_and_no_new_port(tmp_path, autojump
         assert release.phase == "Failed" and release.changed_nothing and cluster.pods("web") == before, release
         return release.message
 
+    def note_declaration():
+        for each in unfinished_requests(cluster.view) if cluster.view.stored("Deployment", "default", "own") else ():
+            if each.spec.type == RELEASE:
+                is_declared.add("own" in {use.name for use in declare_release(cluster.view, each)})
+
     images = []
     monkeypatch.setitem(ENGINES, "postgres", ENGINES["postgres"]._replace(probe=("true",)))
     prepare = lambda cluster, patch: images.append(Images(cluster, tmp_path, patch))  # noqa: E731
@@ -56,7 +64,10 @@ async def test_a_push_gets_no_neighbours_data_and_no_new_port(tmp_path, autojump
         assert "use nodeport/81, port/8080/udp, port/9000" in await refusal(ports=["9000:80", "81", "8080:80/udp"])
 
         own = {"x-orchestr8": {"databases": {"own": {"engine": "postgres", "storage_class": "local"}}}}
+        cluster.on_step, is_declared = note_declaration, set()
         assert not (await push(CRASH, own)).changed_nothing
+        assert is_declared == {True}, "the release protects its new database from the start"
+        cluster.on_step = lambda: None
         assert (await push(rest=own)).phase == "Succeeded", "the project has created that database"
 
         await refusal(secrets=["mail"], ports=["8080:80", "8099:80"], rest={"secrets": external})
