@@ -10,9 +10,6 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from orchestr8.api.storage.backup_status import BACKUP_STATUS
-from orchestr8.backup import recovery_keys
-from orchestr8.backup.restic.address import repository_password
-from tests.bench.year.restic_keys import lower_key_cost
 from tests.bench.year.server import HANG_SECONDS, SmallServer
 from tests.bench.year.visitor import SITE, Visitor
 from tests.cluster.api import until
@@ -151,13 +148,6 @@ class Shop:
         self.place_order()
         self._server.cli("volume", "restore", _CLAIM, "--from=latest", "--yes")
         assert (restored := self._visitor.get("/cgi-bin/orders")).split() == backed_up, restored
-
-    def lower_key_costs(self) -> None:
-        """The archive of a database has the password of its volume's repository."""
-        key = self._server.host.run(["head", "-1", "/var/lib/orchestr8/master/pki/recovery.key"]).stdout
-        for repository in self._list_repositories():
-            name = re.sub("^wal/", "volumes/", str(repository.relative_to(self._target)))
-            lower_key_cost(repository, repository_password(recovery_keys.parse(key).secret, name))
 
     def _list_repositories(self) -> list[Path]:
         return [each.parent for each in self._target.rglob("config")]

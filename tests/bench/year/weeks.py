@@ -86,7 +86,7 @@ class _Year:
     def _run_week(self) -> None:
         shop = self._shop
         has_preview = self._week % _PREVIEW_EVERY_WEEKS == 1
-        self._attempt(shop.lower_key_costs, shop.place_order)
+        self._attempt(shop.place_order)
         self._clock.skip(_WEEK - _HOUR, until_multiple_of=BACKUP_SECONDS)
         self._attempt(shop.deploy, shop.wait_for_cron_runs, shop.wait_for_backup)
         if has_preview:
