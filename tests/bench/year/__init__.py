@@ -12,5 +12,5 @@ upper quartile rise by more than the tolerance. Disk use swings as the build cac
 `ONLY=fleet-year` runs the same year on a 20 GB disk, with one push a week and the fleet beside the site (fleet.py).
 
 Skipped time looks like a suspend, so monotonic timers do not speed up. Podman, restic and containers keep the machine's
-time. The backup target is on another disk, and its keys have a low scrypt cost to save CPU time.
+time. The backup target is on another disk.
 """
