@@ -319,8 +319,8 @@ class RaftCore(SyncObj):  # type: ignore[misc]
     def next_append(self) -> float:
         return float(self._SyncObj__newAppendEntriesTime)
 
-    def postpone_append(self, until: float) -> None:
-        self._SyncObj__newAppendEntriesTime = until
+    def schedule_append(self, at: float) -> None:
+        self._SyncObj__newAppendEntriesTime = at
 
     def send_append(self) -> None:
         """Send every connected peer the entries it lacks, and the commit index."""

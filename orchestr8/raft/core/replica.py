@@ -84,6 +84,7 @@ class Replica(ReplicaStatus):
         self._proposals = PendingProposals(self.core)
         self._transferring: set[str] = set()  # peers that are being sent a snapshot
         self._ids_when_connected: dict[str, str] = {}
+        self._refused_in_term: dict[str, int] = {}
         self._out: list[tuple[str, Message]] = []
         self._leading_term: int | None = None
         self._transfer_campaign = False
@@ -206,7 +207,7 @@ class Replica(ReplicaStatus):
             self.transfer_leadership()  # a leader steps down once its own removal is committed (thesis, 4.2.2)
         self._update_role()
         if self.is_idle and self.core.next_append() == now + limits.APPEND_PERIOD_SECONDS:
-            self.core.postpone_append(next_idle_heartbeat(now))
+            self.core.schedule_append(next_idle_heartbeat(now))
 
     def transfer_leadership(self, avoid: Collection[str] = ()) -> str | None:
         """Ask the most up-to-date peer to start an election immediately, and return its name.
@@ -303,6 +304,11 @@ class Replica(ReplicaStatus):
                 self.core.receive(peer, passed)
             finally:
                 self.guard.delivered()
+            # A new leader cannot commit until it has found where a follower's log ends. Only the first refusal skips
+            # the wait for the next heartbeat, because a follower that keeps refusing would cause a busy loop.
+            if passed.get("reset") and self.core.leads() and self._refused_in_term.get(peer) != self.term:
+                self._refused_in_term[peer] = self.term
+                self.core.schedule_append(now)
         if message["type"] == "append_entries" and peer not in self.connected:
             self.election.leader_unreachable(now)
 

@@ -54,6 +54,20 @@ async def test_write_succeeds_soon_after_the_leaders_host_is_lost(
 
 
 @pytest.mark.parametrize("seed", seeds(5))
+async def test_new_leader_updates_a_lagging_follower_before_its_next_heartbeat(
+    seed: int, autojump_clock: MockClock
+) -> None:
+    async with running(3, seed) as cluster:
+        leader, (current, lagging) = await settled(cluster)
+        cluster.network.isolate(leader, [lagging])
+        await seconds_to_write(cluster, current)
+        cluster.network.isolate(leader, [current, lagging])
+        while cluster.stores[current].status().leader != current:
+            await trio.sleep(0.005)
+        assert await seconds_to_write(cluster, current) < limits.APPEND_PERIOD_SECONDS / 2
+
+
+@pytest.mark.parametrize("seed", seeds(5))
 async def test_leader_that_stalls_for_less_than_the_election_timeout_is_kept(
     seed: int, autojump_clock: MockClock
 ) -> None:
