@@ -62,8 +62,9 @@ async def test_new_leader_updates_a_lagging_follower_before_its_next_heartbeat(
         cluster.network.isolate(leader, [lagging])
         await seconds_to_write(cluster, current)
         cluster.network.isolate(leader, [current, lagging])
-        while cluster.stores[current].status().leader != current:
-            await trio.sleep(0.005)
+        with trio.fail_after(10):
+            while cluster.stores[current].status().leader != current:  # noqa: ASYNC110 - time is virtual
+                await trio.sleep(0.005)
         assert await seconds_to_write(cluster, current) < limits.APPEND_PERIOD_SECONDS / 2
 
 
